@@ -14,6 +14,7 @@ mod port;
 mod request;
 mod response;
 mod thread;
+mod unsent;
 mod watched;
 
 pub use body::{Body, BodyError};
@@ -22,6 +23,7 @@ pub use port::{Limits, Protection};
 pub use request::Request;
 pub use response::{Content, Response};
 pub use thread::HttpThread;
+pub use unsent::{Sending, Unsent};
 
 use std::net::SocketAddr;
 use std::os::fd::RawFd;

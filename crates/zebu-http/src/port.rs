@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use zebu_tls::TlsContext;
 
 use crate::paced::Paced;
-use crate::{Service, connection};
+use crate::{Service, Unsent, connection};
 
 /// Time limit for sending [`BUSY`] to a client.
 const REFUSAL_TIME: Duration = Duration::from_secs(1);
@@ -28,6 +28,9 @@ const REFUSALS_MAX: usize = 256;
 const BUSY: &str = "HTTP/1.1 503 Service Unavailable\r\ncontent-type: text/plain\r\ncontent-length: 40\r\nretry-after: 1\r\nconnection: close\r\n\r\nToo many connections; please try again.\n";
 /// How long to pause after failing to accept a connection, for example because the process has too many open files.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// A client that reads nothing of its response for this long counts as idle. Otherwise such clients could take all
+/// connections, and health probes would fail.
+const READING_PAUSE: Duration = Duration::from_secs(2);
 
 /// Whether a port accepts TLS, plaintext or both.
 #[derive(Clone)]
@@ -97,9 +100,10 @@ pub(crate) struct Port {
     pub(crate) protection: Protection,
     pub(crate) limits: Limits,
     pub(crate) service: Arc<dyn Service>,
+    pub(crate) unsent: Unsent,
 }
 
-/// Time at which a connection started waiting for its next request. `None` while a request is being handled.
+/// Time from which a connection counts as idle, which may be in the future. `None` while a request is being handled.
 pub(crate) struct Waiting(Mutex<Option<Instant>>);
 
 impl Waiting {
@@ -115,6 +119,11 @@ impl Answering {
     pub(crate) fn begin(waiting: &Arc<Waiting>) -> Self {
         *waiting.0.lock() = None;
         Self(waiting.clone())
+    }
+
+    /// Records that the response can continue only as the client reads it.
+    pub(crate) fn await_reader(&self) {
+        *self.0.0.lock() = Some(Instant::now() + READING_PAUSE);
     }
 }
 
@@ -192,7 +201,7 @@ impl Connections {
         self.open.remove(&id);
     }
 
-    /// Closes the connection that has waited longest for a request. Returns `false` if none has waited longer than
+    /// Closes the connection that has waited longest for its client. Returns `false` if none has waited longer than
     /// `patience`.
     fn close_slowest(&mut self, patience: Duration) -> bool {
         let since = |waiting: &Waiting| *waiting.0.lock();
@@ -200,7 +209,10 @@ impl Connections {
             .open
             .iter()
             .filter_map(|(id, (_, waiting))| Some((since(waiting)?, *id)));
-        let Some((_, id)) = waiting.min().filter(|(since, _)| since.elapsed() >= patience) else {
+        let Some((_, id)) = waiting
+            .min()
+            .filter(|(since, _)| Instant::now().checked_duration_since(*since) >= Some(patience))
+        else {
             return false;
         };
         if let Some((task, _)) = self.open.remove(&id) {

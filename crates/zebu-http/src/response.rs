@@ -11,9 +11,7 @@ use http_body::{Body, Frame, SizeHint};
 use tokio::sync::mpsc;
 
 use crate::port::Answering;
-
-/// Maximum number of content bytes passed to the connection at a time.
-const PORTION_BYTES: usize = 64 << 10;
+use crate::unsent::{Sending, Unsent};
 
 /// A response.
 #[derive(Debug)]
@@ -77,18 +75,27 @@ impl Response {
 
 /// Response content that is being sent.
 pub(crate) struct Outgoing {
-    content: Content,
-    /// Marks the connection as busy until the content has been sent, so that the server does not close it to make room
-    /// for a new connection.
-    _answering: Answering,
+    source: Source,
+    /// Marks the connection as busy while the client reads, so that the server does not close it to make room for a new
+    /// connection.
+    answering: Answering,
+}
+
+enum Source {
+    Whole(Sending),
+    Portions(mpsc::Receiver<io::Result<Bytes>>, Option<u64>),
 }
 
 impl Outgoing {
-    pub(crate) const fn new(content: Content, answering: Answering) -> Self {
-        Self {
-            content,
-            _answering: answering,
-        }
+    pub(crate) fn new(content: Content, answering: Answering, unsent: &Unsent) -> Self {
+        let source = match content {
+            Content::Whole(bytes) => {
+                answering.await_reader();
+                Source::Whole(unsent.keep(bytes))
+            }
+            Content::Portions(portions, bytes) => Source::Portions(portions, bytes),
+        };
+        Self { source, answering }
     }
 }
 
@@ -96,30 +103,27 @@ impl Body for Outgoing {
     type Data = Bytes;
     type Error = io::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
-        match &mut self.content {
-            Content::Whole(bytes) if bytes.is_empty() => Poll::Ready(None),
-            // Split the body into small chunks, because a connection counts as idle once its last chunk is buffered.
-            // With one large chunk, the connection could be closed as idle while most of the body was still unsent.
-            Content::Whole(bytes) => {
-                let length = bytes.len().min(PORTION_BYTES);
-                Poll::Ready(Some(Ok(Frame::data(bytes.split_to(length)))))
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        let Self { source, answering } = self.get_mut();
+        let portion = match source {
+            Source::Whole(sending) => {
+                answering.await_reader();
+                Poll::Ready(sending.next())
             }
-            Content::Portions(portions, _) => portions
-                .poll_recv(cx)
-                .map(|portion| portion.map(|portion| portion.map(Frame::data))),
-        }
+            Source::Portions(portions, _) => portions.poll_recv(cx),
+        };
+        portion.map_ok(Frame::data)
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(&self.content, Content::Whole(bytes) if bytes.is_empty())
+        matches!(&self.source, Source::Whole(sending) if sending.left_bytes() == 0)
     }
 
     fn size_hint(&self) -> SizeHint {
-        match &self.content {
-            Content::Whole(bytes) => SizeHint::with_exact(bytes.len() as u64),
-            Content::Portions(_, Some(bytes)) => SizeHint::with_exact(*bytes),
-            Content::Portions(_, None) => SizeHint::default(),
+        match &self.source {
+            Source::Whole(sending) => SizeHint::with_exact(sending.left_bytes() as u64),
+            Source::Portions(_, Some(bytes)) => SizeHint::with_exact(*bytes),
+            Source::Portions(_, None) => SizeHint::default(),
         }
     }
 }

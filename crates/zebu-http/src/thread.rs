@@ -72,6 +72,7 @@ impl HttpThread {
         let _context = self.handle.enter();
         let listener = tokio::net::TcpListener::from_std(listener)?;
         let port = Port {
+            unsent: crate::Unsent::default(),
             protection,
             limits,
             service,

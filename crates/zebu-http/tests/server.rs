@@ -20,6 +20,8 @@ use zebu_http::{BodyError, Content, HttpThread, Limits, Protection, Request, Res
 const NEVER: Duration = Duration::from_secs(600);
 /// Short timeout for tests that expect it to expire.
 const SOON: Duration = Duration::from_millis(20);
+/// Length of a response that does not fit into the buffers of a socket.
+const LONG_BYTES: usize = 15 << 20;
 
 /// A test service. The request path selects its behaviour.
 struct Example {
@@ -77,6 +79,10 @@ impl Example {
                 sender.send(Ok(Bytes::from_static(b"begin"))).await.unwrap();
                 sender.send(Err(ErrorKind::Other.into())).await.unwrap();
                 Response::empty(StatusCode::OK).with_content(Content::Portions(portions, None))
+            }
+            "/long" => {
+                let letter = request.parameter("name").unwrap_or("x");
+                text(StatusCode::OK, letter.repeat(LONG_BYTES))
             }
             "/panic" => panic!("as the test asks"),
             path => {
@@ -358,4 +364,35 @@ fn drop_closes_port_and_connections() {
     assert_eq!(rest(&mut client), "");
     assert!(TcpStream::connect(server.address).is_err());
     assert_eq!(Arc::strong_count(&server.example), 1);
+}
+
+/// Requests a long response, and returns as soon as it begins.
+fn unread(server: &Server, letter: char) -> TcpStream {
+    let client = server.send(last_request(&format!("GET /long?name={letter}")));
+    client.peek(&mut [0]).unwrap();
+    client
+}
+
+#[test]
+fn unread_response_is_given_up_if_its_memory_is_needed() {
+    let server = Server::start(patient());
+    let clients = ['a', 'b', 'c'].map(|letter| unread(&server, letter));
+    let [first, second, last] = clients.map(|mut client| rest(&mut client).len() > LONG_BYTES);
+    assert!(last && first != second, "{first} {second} {last}");
+}
+
+#[test]
+fn client_that_does_not_read_is_closed_if_its_connection_is_needed() {
+    let server = Server::start(Limits {
+        connections_max: 1,
+        request_time_min: Duration::ZERO,
+        ..patient()
+    });
+    let mut client = unread(&server, 'a');
+    let is_served = (0..1500).any(|_| {
+        std::thread::sleep(SOON);
+        server.exchange(last_request("GET /x")).ends_with("GET /x nobody")
+    });
+    assert!(is_served);
+    assert!(rest(&mut client).len() < LONG_BYTES);
 }

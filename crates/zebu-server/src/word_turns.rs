@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tokio::sync::Semaphore;
+use zebu_http::Unsent;
 
 /// Two locks that serialize slow four-letter commands: one for commands that read files, and one for commands that
 /// build long lists.
@@ -11,6 +12,8 @@ pub(crate) struct WordTurns {
     pub(crate) files: Arc<Semaphore>,
     /// Lock for four-letter commands that list connections, sessions or watches.
     pub(crate) listings: Arc<Semaphore>,
+    /// Long replies that their clients have not read yet.
+    pub(crate) unsent: Unsent,
 }
 
 impl WordTurns {
@@ -20,6 +23,7 @@ impl WordTurns {
         Self {
             files: Arc::new(Semaphore::new(1)),
             listings: Arc::new(Semaphore::new(1)),
+            unsent: Unsent::default(),
         }
     }
 }

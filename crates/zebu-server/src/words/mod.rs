@@ -145,8 +145,6 @@ impl Word {
     }
 }
 
-/// Maximum chunk size for copying a reply to the connection's outbox.
-const PIECE_BYTES: usize = 64 << 10;
 /// The server closes the connection if the client stops reading its reply for this long. The connection has no session,
 /// so `nio.sessionlessCnxnTimeout` may close it sooner.
 const STALL_TIMEOUT: Duration = Duration::from_secs(5);
@@ -164,8 +162,11 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
     tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "answered a four-letter word");
     shared.stats.sent.add(1);
     // Copy a long reply to the outbox in chunks, to avoid holding two full copies in memory.
-    for piece in answer.as_bytes().chunks(PIECE_BYTES) {
-        conn.outbox.lock().rope.put(piece);
+    for piece in shared.words.unsent.keep(answer.into()) {
+        let Ok(piece) = piece else {
+            return conn.close(Close::Now);
+        };
+        conn.outbox.lock().rope.put(&piece);
         loop {
             match conn.outbox.flush(&shared.limits) {
                 Flushed::Done => break,
