@@ -4,6 +4,7 @@
 
 mod admin;
 mod audit;
+mod doors;
 mod ending;
 mod ensemble;
 mod ensemble_names;

@@ -2,7 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, CertifiedIssuer, DnType, IsCa, KeyIdMethod,
+    KeyPair, RevokedCertParams, SerialNumber, date_time_ymd,
+};
 use tempfile::TempDir;
 use zebu_tls::{Password, StoreFile, TlsSettings};
 
@@ -28,7 +31,33 @@ impl Authority {
     /// Issues a new certificate for `name`. Creates a key store containing it, and a trust store containing only this
     /// authority.
     pub(crate) fn issue(&self, name: &str) -> Issued {
+        self.issue_numbered(name, None)
+    }
+
+    /// Issues a certificate and revokes it. Also returns the path of the revocation list.
+    pub(crate) fn issue_revoked(&self, name: &str) -> (Issued, PathBuf) {
+        let (number, past) = (SerialNumber::from(7), date_time_ymd(2020, 1, 1));
+        let list = CertificateRevocationListParams {
+            this_update: past,
+            next_update: date_time_ymd(2999, 1, 1),
+            crl_number: SerialNumber::from(1),
+            issuing_distribution_point: None,
+            revoked_certs: vec![RevokedCertParams {
+                serial_number: number.clone(),
+                revocation_time: past,
+                reason_code: None,
+                invalidity_date: None,
+            }],
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let path = self.dir.path().join("revoked.pem");
+        std::fs::write(&path, list.signed_by(&self.issuer).unwrap().pem().unwrap()).unwrap();
+        (self.issue_numbered(name, Some(number)), path)
+    }
+
+    fn issue_numbered(&self, name: &str, number: Option<SerialNumber>) -> Issued {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
+        params.serial_number = number;
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();

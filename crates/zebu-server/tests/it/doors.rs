@@ -1,0 +1,253 @@
+//! Tries every way to node data under every protection of the client ports. `docs/security.md` has the same table.
+
+use std::io::{Read, Write};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+use zebu_server::config::ConsoleNodes;
+use zebu_server::{Config, Server};
+use zebu_tls::{ClientAuth, Mismatch, TlsSettings};
+
+use crate::sasl::{log_in, with_file_of_users};
+use crate::start;
+use crate::support::certificates::{Authority, Issued};
+use crate::support::{Client, buffer, connect, op, path, string};
+use crate::tls::{Tunnel, settings};
+
+const SET_ACL: i32 = 7;
+const AUTH: i32 = 100;
+const NO_AUTH: i32 = -102;
+const EPHEMERAL: i32 = 1;
+const LOGIN: &str = "ann:secret";
+
+/// In plain text: nobody, a digest login, a SASL login. Over TLS: no certificate, a client's certificate, a revoked
+/// one, one that only the admin port trusts.
+const CALLERS: [&str; 7] = ["N", "D", "S", "T", "C", "R", "A"];
+
+/// A protection, and the callers who get in by: client ports, console, console with `admin.needClientAuth`, the admin
+/// command `snapshot` with that setting, the admin command `dump`, the word `dump`.
+struct Row(&'static str, fn(&mut Config), [&'static str; 6]);
+
+/// The row in which the node is not open to `world:anyone`.
+const BY_ACL: &str = "both ports, ACL that names D, S, C, R and A";
+
+#[rustfmt::skip]
+const TABLE: &[Row] = &[
+    Row("plain port only", |c| c.secure_client = None, ["all", "all", "C R A", "D", "all", "all"]),
+    Row("both ports", |_| {}, ["all", "all", "C R A", "D C", "all", "all"]),
+    Row(BY_ACL, |_| {}, ["D S C", "D", "C", "D C", "all", "all"]),
+    Row("TLS only, `ssl.clientAuth=none`", |c| tls_only(c, ClientAuth::None), ["T C R A", "T C R A", "C R A", "D", "all", "T C R A"]),
+    Row("TLS only, `ssl.clientAuth=want`", |c| tls_only(c, ClientAuth::Want), ["T C", "T C R A", "C", "D C", "all", "T C"]),
+    Row("TLS only, `ssl.clientAuth=need`", |c| tls_only(c, ClientAuth::Need), ["C", "–", "C", "D C", "all", "C"]),
+    Row("the same, `ssl.clientHostnameVerification`, wrong address", with_names, ["–", "–", "–", "D", "all", "–"]),
+    Row("both ports, `digest` enforced", |c| enforce(c, "digest"), ["D", "D", "–", "D C", "all", "all"]),
+    Row("both ports, `sasl` enforced", |c| enforce(c, "sasl"), ["S", "–", "–", "D C", "all", "all"]),
+    Row("both ports, `x509` enforced", |c| enforce(c, "x509"), ["C", "–", "C", "D C", "all", "all"]),
+    Row("`client.portUnification`, `x509` enforced", unified, ["C", "–", "C", "D C", "all", "all"]),
+    Row("both ports, `console.nodes=off`", |c| c.admin.console_nodes = Some(ConsoleNodes::Off), ["all", "–", "–", "D C", "all", "all"]),
+];
+
+fn tls_only(config: &mut Config, client_auth: ClientAuth) {
+    config.client = None;
+    config.client_tls.settings.client_auth = client_auth;
+}
+
+fn with_names(config: &mut Config) {
+    tls_only(config, ClientAuth::Need);
+    config.client_tls.settings.host_names.of_clients = Mismatch::Refused;
+}
+
+fn enforce(config: &mut Config, scheme: &str) {
+    config.auth.enforced_schemes = Some(vec![scheme.to_owned()]);
+}
+
+fn unified(config: &mut Config) {
+    config.secure_client = None;
+    config.client_tls.port_unification = true;
+    enforce(config, "x509");
+}
+
+#[test]
+fn each_way_to_nodes_admits_the_callers_in_the_table() {
+    let site = Site::new();
+    for Row(name, protect, expected) in TABLE {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = site.config(dir.path());
+        fill(config.clone());
+        protect(&mut config);
+        let node = if *name == BY_ACL { "/" } else { "/mark" };
+        let document = format!("/console/data/node?path={node}");
+
+        let server = Server::start(config.clone()).unwrap();
+        let clients = admitted(|caller| site.on_client_ports(&server, caller, |port| reads(port, caller, node)));
+        let words =
+            admitted(|caller| site.on_client_ports(&server, caller, |port| exchange(port, "dump").contains("/mark")));
+        let console = admitted(|caller| site.get(&server, caller, &document).contains("\"data\""));
+        let dump = admitted(|caller| site.get(&server, caller, "/commands/dump").contains("/mark"));
+        server.stop();
+
+        config.admin.need_client_auth = true;
+        let server = Server::start(config).unwrap();
+        let strict = admitted(|caller| site.get(&server, caller, &document).contains("\"data\""));
+        let snapshot = admitted(|caller| site.get(&server, caller, "/commands/snapshot").contains("/mark"));
+        assert_eq!([clients, console, strict, snapshot, dump, words], *expected, "{name}");
+    }
+}
+
+#[test]
+fn security_page_has_the_table() {
+    let line = |Row(name, _, cells): &Row| format!("| {name} | {} |", cells.join(" | "));
+    let table = TABLE.iter().map(line).collect::<Vec<_>>().join("\n");
+    let page = include_str!("../../../../docs/security.md");
+    assert!(page.contains(&table), "docs/security.md needs these rows:\n{table}");
+}
+
+/// Java members accept no other password than the one that follows from the id, so the password is no secret.
+#[test]
+fn computed_password_resumes_a_session_without_its_identities() {
+    let running = start(|_| {});
+    let mut owner = Client::new(running.address, 30_000);
+    close_root(&mut owner, &[]);
+    assert_eq!(owner.call(op::GET_DATA, &path("/")).err, 0);
+    let password = zebu_proto::session::password(zebu_proto::SessionId(owner.session));
+    let mut other = Client::with_session(running.address, 30_000, owner.session, &password).unwrap();
+    assert_eq!(other.session, owner.session);
+    assert_eq!(other.call(op::GET_DATA, &path("/")).err, NO_AUTH);
+}
+
+/// Returns a cell of the table.
+fn admitted(gets_in: impl Fn(&str) -> bool) -> String {
+    let callers: Vec<_> = CALLERS.into_iter().filter(|caller| gets_in(caller)).collect();
+    match callers.len() {
+        0 => "–".to_owned(),
+        count if count == CALLERS.len() => "all".to_owned(),
+        _ => callers.join(" "),
+    }
+}
+
+/// The authorities and certificates of a server and its callers.
+struct Site {
+    of_clients: Authority,
+    of_servers: Authority,
+    revoked: Issued,
+    revocations: PathBuf,
+}
+
+impl Site {
+    fn new() -> Self {
+        let of_clients = Authority::new();
+        let (revoked, revocations) = of_clients.issue_revoked("R");
+        Self {
+            of_clients,
+            of_servers: Authority::new(),
+            revoked,
+            revocations,
+        }
+    }
+
+    /// Opens both client ports, and an admin port that accepts plain text, both authorities and revoked certificates.
+    fn config(&self, dir: &Path) -> Config {
+        let mut config = Config::for_test(dir);
+        with_file_of_users(&mut config);
+        config.secure_client = config.client;
+        config.auth.x509_scheme = true;
+        let mut own = self.of_clients.issue("zoo1");
+        own.apply(&mut config.client_tls.settings);
+        config.client_tls.settings.crl = true;
+        config.client_tls.settings.crl_file = Some(self.revocations.clone());
+        let both = [&self.of_clients, &self.of_servers].map(|authority| std::fs::read(authority.trusted()).unwrap());
+        own.trust_store = dir.join("both.pem");
+        std::fs::write(&own.trust_store, both.concat()).unwrap();
+        own.apply(&mut config.ensemble.tls.settings);
+        config.admin.enabled = true;
+        config.admin.address = "127.0.0.1".to_owned();
+        config.admin.port = 0;
+        config.admin.port_unification = true;
+        config.admin.rate_limit_interval = 0;
+        config
+    }
+
+    /// Returns the caller's way to a port, or `None` if the caller does not use TLS.
+    fn tunnel(&self, caller: &str, port: SocketAddr) -> Option<Tunnel> {
+        let trusting = settings(&self.revoked);
+        let key_store = match caller {
+            "T" => None,
+            "C" => settings(&self.of_clients.issue(caller)).key_store,
+            "R" => settings(&self.revoked).key_store,
+            "A" => settings(&self.of_servers.issue(caller)).key_store,
+            _ => return None,
+        };
+        Some(Tunnel::new(port, TlsSettings { key_store, ..trusting }))
+    }
+
+    /// Returns whether an attempt succeeds on any client port. Callers who have TLS also try plain text.
+    fn on_client_ports(&self, server: &Server, caller: &str, attempt: impl Fn(SocketAddr) -> bool) -> bool {
+        let secure = server.secure_client_address().unwrap_or(server.client_address());
+        attempt(server.client_address())
+            || self
+                .tunnel(caller, secure)
+                .is_some_and(|tunnel| attempt(tunnel.address))
+    }
+
+    fn get(&self, server: &Server, caller: &str, target: &str) -> String {
+        let port = server.admin_address().unwrap();
+        let tunnel = self.tunnel(caller, port);
+        let credentials = match (caller, target) {
+            ("D", _) => format!("authorization: digest {LOGIN}\r\n"),
+            (_, "/commands/snapshot") => "authorization: x509\r\n".to_owned(),
+            _ => String::new(),
+        };
+        let request = format!("GET {target} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{credentials}\r\n");
+        exchange(tunnel.as_ref().map_or(port, |tunnel| tunnel.address), &request)
+    }
+}
+
+/// Creates the open, ephemeral node `/mark`, and gives `/` to every caller who has a name.
+fn fill(config: Config) {
+    let server = Server::start(config).unwrap();
+    let mut client = Client::new(server.client_address(), 60_000);
+    client.create("/mark", b"data", EPHEMERAL);
+    close_root(
+        &mut client,
+        &[("sasl", "bob"), ("x509", "CN=C"), ("x509", "CN=R"), ("x509", "CN=A")],
+    );
+}
+
+/// Logs in, and restricts `/` to this login and `others`.
+fn close_root(client: &mut Client, others: &[(&str, &str)]) {
+    add_digest(client);
+    let mut body = string("/");
+    body.extend(i32::try_from(others.len() + 1).unwrap().to_be_bytes());
+    for (scheme, id) in [("auth", "")].iter().chain(others) {
+        body.extend([31i32.to_be_bytes().to_vec(), string(scheme), string(id)].concat());
+    }
+    body.extend((-1i32).to_be_bytes());
+    assert_eq!(client.call(SET_ACL, &body).err, 0);
+}
+
+fn add_digest(client: &mut Client) {
+    let packet = [vec![0; 4], string("digest"), buffer(LOGIN.as_bytes())].concat();
+    assert_eq!(client.call(AUTH, &packet).err, 0);
+}
+
+fn reads(port: SocketAddr, caller: &str, node: &str) -> bool {
+    let Some(mut client) = Client::try_new(port, 30_000) else {
+        return false;
+    };
+    match caller {
+        "D" => add_digest(&mut client),
+        "S" => assert_eq!(log_in(&mut client, "bob", "secret").err, 0),
+        _ => {}
+    }
+    client.call(op::GET_DATA, &path(node)).err == 0
+}
+
+/// Returns what arrives until the connection ends. A port that refuses the caller may reset the connection.
+fn exchange(port: SocketAddr, request: &str) -> String {
+    let mut socket = connect(port);
+    let mut answer = Vec::new();
+    let _ = socket
+        .write_all(request.as_bytes())
+        .and_then(|()| socket.read_to_end(&mut answer));
+    String::from_utf8_lossy(&answer).into_owned()
+}
