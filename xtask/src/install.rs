@@ -14,6 +14,9 @@ use crate::interop::{console, java_clients, kazoo, secure_clients};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
+/// The releases of [`Need::MavenZooKeeper`].
+const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven396];
+
 /// Software that a test step requires in addition to the Rust toolchain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Need {
@@ -31,7 +34,7 @@ pub enum Need {
     Go,
     /// The `ss` tool, which lists sockets.
     Iproute2,
-    /// The newest Java ZooKeeper and its libraries, downloaded from Maven.
+    /// The tested 3.9 releases of Java ZooKeeper and their libraries, downloaded from Maven.
     MavenZooKeeper,
     /// The newest Java ZooKeeper 3.8 and its libraries, downloaded from Maven.
     MavenZooKeeper38,
@@ -65,7 +68,7 @@ impl Need {
             Self::SecureClients => "what C clients need for TLS",
             Self::Go => "Go",
             Self::Iproute2 => "iproute2",
-            Self::MavenZooKeeper => "the newest Java ZooKeeper from Maven",
+            Self::MavenZooKeeper => "Java ZooKeeper 3.9 from Maven",
             Self::MavenZooKeeper38 => "the newest Java ZooKeeper 3.8 from Maven",
             Self::JavaClientTests => "the tests of the Java client and of Curator",
             Self::Strace => "strace",
@@ -95,7 +98,9 @@ impl Need {
             }
             Self::Go => answers("go", &["version"]),
             Self::Iproute2 => answers("ss", &["--version"]),
-            Self::MavenZooKeeper => JavaVersion::Maven39.maven_folder(workspace).exists(),
+            Self::MavenZooKeeper => RELEASES_39
+                .iter()
+                .all(|version| version.maven_folder(workspace).exists()),
             Self::MavenZooKeeper38 => JavaVersion::Maven38.maven_folder(workspace).exists(),
             Self::JavaClientTests => java_clients::libraries(workspace).exists(),
             Self::Strace => answers("strace", &["--version"]),
@@ -232,7 +237,10 @@ fn install_rest(context: &Context, need: Need) -> Result<()> {
     match need {
         Need::Rustfmt => rustup(context, "rustfmt"),
         Need::Clippy => rustup(context, "clippy"),
-        Need::MavenZooKeeper => install_maven_libraries(context, JavaVersion::Maven39),
+        Need::MavenZooKeeper => RELEASES_39
+            .into_iter()
+            .filter(|version| !version.maven_folder(context.workspace()).exists())
+            .try_for_each(|version| install_maven_libraries(context, version)),
         Need::MavenZooKeeper38 => install_maven_libraries(context, JavaVersion::Maven38),
         Need::JavaClientTests => {
             let folder = java_clients::libraries(context.workspace());

@@ -1,4 +1,4 @@
-//! Java ZooKeeper: version 3.8.0 from Debian, and the newest 3.8 and 3.9 releases from Maven.
+//! Java ZooKeeper: version 3.8.0 from Debian, and recent 3.8 and 3.9 releases from Maven.
 
 use std::ffi::OsString;
 use std::fs;
@@ -9,8 +9,11 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::workspace::Workspace;
 
-/// The 3.9 release used by the test suites: the newest with a complete set of published artifacts.
+/// The 3.9 release that most suites use, and from which their expected results were recorded.
 pub const MAVEN_VERSION: &str = "3.9.5";
+
+/// A later 3.9 release with stricter protection: it checks host names between servers, and ACLs in `setWatches`.
+pub const MAVEN_396_VERSION: &str = "3.9.6";
 
 /// The newest 3.8 release. Before an ensemble is upgraded from 3.8 to 3.9, all its servers should run this release.
 pub const MAVEN_38_VERSION: &str = "3.8.6";
@@ -30,6 +33,8 @@ pub enum JavaVersion {
     Maven38,
     /// [`MAVEN_VERSION`] from Maven Central.
     Maven39,
+    /// [`MAVEN_396_VERSION`] from Maven Central.
+    Maven396,
 }
 
 impl JavaVersion {
@@ -39,6 +44,7 @@ impl JavaVersion {
             Self::Debian38 => "3.8.0",
             Self::Maven38 => MAVEN_38_VERSION,
             Self::Maven39 => MAVEN_VERSION,
+            Self::Maven396 => MAVEN_396_VERSION,
         }
     }
 
@@ -49,7 +55,7 @@ impl JavaVersion {
     pub fn class_path(self, workspace: &Workspace) -> Result<OsString> {
         let jars = match self {
             Self::Debian38 => present(debian_jars())?,
-            Self::Maven38 | Self::Maven39 => maven_jars(&self.maven_folder(workspace), self.number())?,
+            Self::Maven38 | Self::Maven39 | Self::Maven396 => maven_jars(&self.maven_folder(workspace), self.number())?,
         };
         std::env::join_paths(jars).context("a library's path holds a colon")
     }

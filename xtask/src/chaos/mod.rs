@@ -40,7 +40,7 @@ pub struct Options {
     /// Random seed (default: taken from the clock)
     #[arg(long)]
     seed: Option<u64>,
-    /// Implementation to run: zebu, java-3.9.5, java-3.8.6, java-3.8.0, or mixed (all but java-3.8.0); a
+    /// Implementation to run: zebu, java-3.9.5, java-3.8.6, java-3.8.0, java-3.9.6, or mixed (the first three); a
     /// comma-separated list is distributed round-robin across the servers
     #[arg(long, default_value = "zebu")]
     program: String,
@@ -150,6 +150,7 @@ fn programs(text: &str, servers: usize) -> Result<Vec<Product>> {
         Product::Java(JavaVersion::Maven39),
         Product::Java(JavaVersion::Maven38),
         Product::Java(JavaVersion::Debian38),
+        Product::Java(JavaVersion::Maven396),
     ];
     if text == "mixed" {
         // Leave out Java 3.8.0, which loses acknowledged writes if the leader exits while another server joins

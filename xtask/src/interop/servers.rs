@@ -10,11 +10,12 @@ use zebu_testkit::process;
 use zebu_testkit::server::{Product, Server, ServerConfig};
 
 /// The servers that a suite can start.
-const PRODUCTS: [Product; 4] = [
+const PRODUCTS: [Product; 5] = [
     Product::Zebu,
     Product::Java(JavaVersion::Debian38),
     Product::Java(JavaVersion::Maven38),
     Product::Java(JavaVersion::Maven39),
+    Product::Java(JavaVersion::Maven396),
 ];
 
 /// Runs the smoke test as a step of `cargo xtask test`, with one result for zebu and one per Java release.
