@@ -7,7 +7,7 @@ const PAUSES: &str = "there is no JVM that could pause";
 const TRACKER: &str = "there is no tracking of messages";
 const PATHS: &str = "there are no statistics by path";
 const CLIENT: &str = "only the Java client uses it";
-const LOGGING: &str = "it is a setting of Java's logging";
+const LOGGING: &str = "it is a setting of Java's logging; zebu has log.level, log.format and auditlog.file";
 
 pub(super) static KEYS: &[Key] = &[
     nothing("jvm.pause.monitor", FileOnly, PAUSES),
