@@ -139,7 +139,10 @@ impl TreeSink {
         let Some(tree) = &mut self.tree else { return Ok(()) };
         match (tree.verify(record), &self.state) {
             (Verdict::Incomparable, _) => {}
-            (Verdict::Equal, _) => self.state = State::Exact,
+            (Verdict::Equal, _) => {
+                tree.note_verdict(Verdict::Equal);
+                self.state = State::Exact;
+            }
             (Verdict::Different(divergence), State::Unknown(_)) => self.state = State::Unknown(Some(divergence)),
             (Verdict::Different(_), State::Missed(missed)) => {
                 let missed = *missed;
@@ -166,6 +169,9 @@ impl TreeSink {
     }
 
     fn note(&mut self, divergence: Divergence) {
+        if let Some(tree) = &mut self.tree {
+            tree.note_verdict(Verdict::Different(divergence));
+        }
         self.replayed.divergences += 1;
         self.replayed.first.get_or_insert(divergence);
     }
@@ -418,7 +424,9 @@ mod tests {
             log.append(record.header.zxid, &record.to_vec()).unwrap();
         }
         log.flush().unwrap();
-        restore(&store, Settings::default(), 0).unwrap().0.replayed()
+        let (tree, ..) = restore(&store, Settings::default(), 0).unwrap();
+        assert_eq!(tree.differs_since(), tree.replayed().first.map(|first| first.zxid));
+        tree.replayed()
     }
 
     /// Recovery must use the digests to detect that an epoch's last transactions are missing. The zxids alone show no

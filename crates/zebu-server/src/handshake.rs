@@ -1,10 +1,11 @@
 //! Handles a connection's first frame: either a four-letter word or a session request.
 
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use zebu_node::PendingConnect;
-use zebu_proto::SessionId;
 use zebu_proto::client::ConnectRequest;
+use zebu_proto::{SessionId, Zxid};
 use zebu_tls::looks_like_tls;
 
 use crate::conn::ConnHandle;
@@ -58,6 +59,7 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
     if !admit(shared, conn, wanted) {
         return (0, Flow::Closed);
     }
+    report_if_ahead(shared, conn, request.last_zxid_seen);
     let sessions = &shared.config.sessions;
     let timeout_ms = u32::try_from(request.timeout_ms).unwrap_or(0);
     let timeout_ms = timeout_ms.max(sessions.min_timeout_ms).min(sessions.max_timeout_ms);
@@ -75,6 +77,30 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         request,
     });
     (4 + len, Flow::Wait)
+}
+
+/// Logs and records that a client has `seen` a higher zxid than this server. The node closes such a connection without
+/// a reply, so the client cannot tell its user why.
+fn report_if_ahead(shared: &Shared, conn: &ConnHandle, seen: Zxid) {
+    const TEXT: &str = "connection refused: the client has seen a higher zxid than this server; if the data was restored from files or emptied, restart the client, which is locked out until then; otherwise it can use a server that is up to date";
+    if seen <= Zxid::ZERO || !shared.serves_clients() {
+        return;
+    }
+    let own = shared.replica.read().reported_zxid();
+    if seen <= own {
+        return;
+    }
+    let (ahead, now, peer) = (&shared.stats.clients_ahead, shared.clock.mono(), conn.peer);
+    ahead.refused(seen, now, own);
+    let is_locked_out = !shared.config.is_distributed() || ahead.lasting(own, now).is_some();
+    let fault = if is_locked_out { "locked out" } else { "ahead" };
+    if !shared.client_faults.remember(peer.ip(), fault, Instant::now()) {
+        tracing::debug!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+    } else if is_locked_out {
+        tracing::warn!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+    } else {
+        tracing::info!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+    }
 }
 
 /// Applies the rate limit for new connections to a client's session request. Returns `false` if the request must be

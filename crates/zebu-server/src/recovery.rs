@@ -22,7 +22,25 @@ pub(crate) fn restore(
     if replayed.is_fuzzy {
         tracing::warn!(zxid = %recovered.last_zxid, "the log lacks transactions that were applied while the snapshot was being written; in an ensemble the leader resends them, but on a standalone server they are lost");
     }
+    if let Some(copy) = recovered.snapshot.as_ref().filter(|snapshot| snapshot.is_copy()) {
+        tracing::warn!(file = %copy.path.display(), "loaded a snapshot whose name looks like that of a copy, as Java ZooKeeper does; keep copies outside of version-2 if they are not meant to be loaded");
+    }
     Ok((tree, recovered, recent))
+}
+
+/// Logs why a member whose data is not trustworthy does not vote, and what helps.
+pub(crate) fn log_missing_data(store: &Store, recovered: &Recovered) {
+    if recovered.snapshot.is_some() {
+        tracing::warn!(
+            zxid = %recovered.last_zxid,
+            "version-2/zebu.refilling says that the copy of a leader's data was interrupted: this server does not vote until a leader has sent the rest; start a quorum of the other servers. Only if a Java server has served clients from this directory since, the data is complete: then delete that file and restart"
+        );
+    } else {
+        tracing::warn!(
+            marker = %store.new_database_marker().display(),
+            "the data directory is empty, and db.autocreate is false: this server does not vote until a leader has sent its data; start a quorum of the other servers. Only if no server has data, begin a new ensemble: create the marker file on its servers and start them again"
+        );
+    }
 }
 
 fn log_divergence(store: &Store, first: Divergence, transactions: u64) -> Result<(), StoreError> {

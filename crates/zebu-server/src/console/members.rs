@@ -20,10 +20,13 @@ use zebu_proto::{Millis, Sid, Zxid};
 
 use super::Console;
 use crate::java_text;
+use crate::metrics::conditions::Severity;
 use crate::shared::Shared;
 
 /// Minimum time between queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;
+/// Replies are not shown if they are older than this, in milliseconds.
+const STALE_MS: u64 = 10_000;
 /// Time limit for each member's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
 /// Maximum reply length. A normal reply to `srvr` is about 200 bytes.
@@ -32,6 +35,8 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 const ASKED_MAX: usize = 64;
 /// Strings received from other servers are truncated to this many characters for display.
 const SHOWN_CHARS: usize = 40;
+/// The same limit for the text of a condition.
+const CONDITION_CHARS: usize = 200;
 
 /// The other members' replies.
 #[derive(Default)]
@@ -55,6 +60,8 @@ struct Seen {
     zxid: Option<String>,
     connections: Option<u64>,
     version: Option<String>,
+    /// The most serious condition that the member reports, without its remedy. Empty if there is none.
+    condition: String,
 }
 
 impl Members {
@@ -93,10 +100,20 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
         let address = own_port.map(|port| format!("port {port}"));
         return vec![describe_own(address)];
     }
+    let host = |member: &Member| member.addresses.first().map(|address| address.host.clone());
+    // Members on one host have different ports. A guess would show the state of one of them for all.
+    let guess = |sid: Sid, member: &Member| {
+        let on_host = config
+            .members
+            .values()
+            .filter(|other| host(other) == host(member))
+            .count();
+        own_port.filter(|_| Some(sid) == own || on_host == 1)
+    };
     let places: BTreeMap<Sid, Option<HostPort>> = config
         .members
         .iter()
-        .map(|(sid, member)| (*sid, client_place(member, own_port)))
+        .map(|(sid, member)| (*sid, client_place(member, guess(*sid, member))))
         .collect();
     ask_again(shared, console, &places);
     let state = console.members.0.lock();
@@ -120,7 +137,7 @@ fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<
     let is_leader = leader == Some(sid);
     let (seen, note) = match known {
         Ok(seen) if seen.role == "leader" && leader.is_some() && !is_leader => (None, String::new()),
-        Ok(seen) => (Some(seen), String::new()),
+        Ok(seen) => (Some(seen.clone()), seen.condition),
         Err(note) => (None, note),
     };
     let role = match &seen {
@@ -159,6 +176,9 @@ fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid
     let mut state = console.members.0.lock();
     if state.is_asking || state.asked.is_some_and(|asked| now.since(asked) < INTERVAL_MS) {
         return;
+    }
+    if state.asked.is_some_and(|asked| now.since(asked) > STALE_MS) {
+        state.known.clear();
     }
     state.asked = Some(now);
     state.is_asking = true;
@@ -228,6 +248,7 @@ fn parse(answer: &str) -> Known {
             zxid: None,
             connections: None,
             version: None,
+            condition: String::new(),
         });
     }
     if answer.contains("not in the whitelist") {
@@ -235,6 +256,10 @@ fn parse(answer: &str) -> Known {
     }
     let roles = ["leader", "follower", "observer", "standalone", "read-only"];
     let role = value("Mode").and_then(|mode| roles.into_iter().find(|role| *role == mode));
+    let severities = [Severity::NotReady, Severity::Problem, Severity::Warning];
+    let condition = severities
+        .into_iter()
+        .find_map(|severity| value(severity.name())?.split(';').next());
     match role {
         Some(role) => Ok(Seen {
             role,
@@ -242,6 +267,7 @@ fn parse(answer: &str) -> Known {
             // Do not count the connection that was opened for this query.
             connections: value("Connections").and_then(|count| count.parse::<u64>().ok()?.checked_sub(1)),
             version: value("Zookeeper version").map(product),
+            condition: condition.unwrap_or_default().chars().take(CONDITION_CHARS).collect(),
         }),
         None if answer.is_empty() => Err("no answer: its port may require TLS".to_owned()),
         None => Err("not a ZooKeeper server".to_owned()),
@@ -277,6 +303,7 @@ mod tests {
             zxid: Some("0x1a".to_owned()),
             connections: Some(3),
             version: Some("zebu 0.1.0".to_owned()),
+            condition: String::new(),
         };
         assert_eq!(parse(answer), Ok(seen.clone()));
         let java = Seen {
@@ -284,6 +311,8 @@ mod tests {
             ..seen
         };
         assert_eq!(parse(&answer.replace("zebu-0.1.0", "94a3cf6")), Ok(java));
+        let unwell = parse(&format!("{answer}Problem: the disk is full; make room\n"));
+        assert_eq!(describe_other(Sid(1), None, unwell, None)["note"], "the disk is full");
         let idle = parse("This ZooKeeper instance is not currently serving requests\n").unwrap();
         assert_eq!((idle.role, idle.zxid), ("looking", None));
         for nonsense in [
@@ -302,6 +331,7 @@ mod tests {
             zxid: Some("0x1".to_owned()),
             connections: None,
             version: None,
+            condition: String::new(),
         };
         let role = |leader: Option<i64>| describe_other(Sid(1), None, Ok(seen()), leader.map(Sid))["role"].clone();
         assert_eq!(role(Some(1)), "leader");

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use zebu_proto::Sid;
 
 use super::{Console, members};
+use crate::metrics::conditions;
 use crate::shared::{ServerRole, Shared};
 use crate::stats::Reading;
 
@@ -25,6 +26,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
         )
     };
     let members = members::members(shared, console, leader, zxid);
+    let warning = conditions::summary(shared);
     let requests = |reading: Reading| json!({ "count": reading.count, "totalMs": reading.total });
     json!({
         "server": {
@@ -47,7 +49,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
         "dataBytes": data_bytes,
         "zxid": zxid.to_string(),
         "freeBytes": shared.disk_room.free_bytes(),
-        "warning": shared.disk_room.warning(),
+        "warning": warning,
     })
 }
 

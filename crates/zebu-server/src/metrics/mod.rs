@@ -7,6 +7,7 @@
 //! To add a metric, measure it in `stats`, and add a row to the table.
 
 mod beans;
+pub(crate) mod conditions;
 mod monitor;
 mod page;
 mod port;

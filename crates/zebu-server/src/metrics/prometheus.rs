@@ -15,8 +15,8 @@ use crate::config::MetricNames;
 use crate::shared::Shared;
 
 /// Metrics that appear in `mntr` but not on the Prometheus page, because Prometheus expects times in seconds. The page
-/// reports `node_step_time_us` as a histogram instead.
-const ONLY_IN_MNTR: [&str; 2] = ["clock_ms", "node_step_time_us"];
+/// reports `node_step_time_us` as a histogram instead. Its floating-point values cannot hold a digest or a zxid.
+const ONLY_IN_MNTR: [&str; 4] = ["clock_ms", "node_step_time_us", "tree_digest", "tree_zxid"];
 
 /// Renders the Prometheus page.
 pub(crate) fn page(shared: &Shared, wanted: &Wanted) -> String {

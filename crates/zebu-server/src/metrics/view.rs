@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use zebu_node::{Fired, WatchesFired};
+use zebu_proto::Zxid;
 
 use super::quotas::{self, Quota};
 use crate::links::leader_stats::{LeaderStats, Sizes};
@@ -25,6 +26,8 @@ pub(crate) struct View<'a> {
     /// Latency of all requests.
     pub(super) latency: Reading,
     pub(super) nodes: usize,
+    /// The last applied transaction and the digest of the tree after it. `None` if digests are turned off.
+    pub(super) digest: Option<(Zxid, u64)>,
     pub(super) data_bytes: u64,
     pub(super) ephemerals: usize,
     pub(super) watches: usize,
@@ -36,12 +39,18 @@ pub(crate) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(crate) fn new(shared: &'a Shared) -> Self {
-        let (nodes, data_bytes, ephemerals) = {
+        let (nodes, data_bytes, ephemerals, digest) = {
             let replica = shared.replica.read();
             let tree = replica.tree();
+            let digest = tree.settings().digest.then(|| (tree.last_zxid(), tree.digest()));
             // Add one node and one byte to match Java ZooKeeper, which counts the root twice: as the empty string and
             // as `/`.
-            (tree.node_count() + 1, tree.data_bytes() + 1, tree.ephemeral_count())
+            (
+                tree.node_count() + 1,
+                tree.data_bytes() + 1,
+                tree.ephemeral_count(),
+                digest,
+            )
         };
         let (watches, fired) = {
             let watches = shared.watches.0.lock();
@@ -55,6 +64,7 @@ impl<'a> View<'a> {
             now_ms: shared.clock.mono().0,
             latency: shared.stats.latency(),
             nodes,
+            digest,
             data_bytes,
             ephemerals,
             watches,

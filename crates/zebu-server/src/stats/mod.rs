@@ -10,6 +10,7 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+mod clients_ahead;
 mod connection;
 mod learners;
 mod namespaces;
@@ -18,6 +19,7 @@ mod recent;
 mod replies;
 mod values;
 
+pub(crate) use self::clients_ahead::ClientsAhead;
 pub(crate) use self::connection::ConnStats;
 pub(crate) use self::learners::{LearnerQueue, LearnerQueues};
 pub(crate) use self::namespaces::{Collected, Namespaces};
@@ -46,6 +48,7 @@ pub(crate) struct ServerStats {
     pub(crate) update_latency: Distribution,
     pub(crate) ops: OpCounts,
     pub(crate) connections: ConnectionCounts,
+    pub(crate) clients_ahead: ClientsAhead,
     pub(crate) requests: RequestCounts,
     /// Number of sessions that expired.
     pub(crate) sessions_expired: Counter,

@@ -10,6 +10,7 @@ use crate::conn::Conn;
 use crate::java_text;
 use crate::java_text::Decimal;
 use crate::links::leader_stats::Sizes;
+use crate::metrics::conditions;
 use crate::shared::{ServerRole, Shared};
 
 /// Answers `srvr` with an overview of the server. Source: `StatCommand`, `ServerStats.toString`.
@@ -17,10 +18,11 @@ pub(super) fn server(shared: &Shared) -> String {
     let mut out = String::new();
     head(shared, &mut out);
     numbers(shared, &mut out);
+    conditions::append_lines(shared, &mut out);
     out
 }
 
-/// Answers `stat`, which is `srvr` plus a client list.
+/// Answers `stat`, which is `srvr` with a client list and without conditions.
 pub(super) fn with_clients(shared: &Shared, asker: &Arc<Conn>) -> String {
     let mut out = String::new();
     head(shared, &mut out);

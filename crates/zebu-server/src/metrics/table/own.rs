@@ -8,6 +8,7 @@ use super::Servers::{All, Leader};
 use super::Unit::{Bytes, Count, Ms, Seconds, Us};
 use super::{Metric, Number, Source, counter, gauge, row, summary};
 use crate::clock;
+use crate::metrics::conditions;
 use crate::metrics::view::{Figures, Histogram, View};
 
 /// Creates the row that counts the requests of one operation type.
@@ -101,6 +102,16 @@ pub(super) static ZEBU: &[Metric] = &[
         "Time of this server's clock since 1970, to compare the clocks of servers",
         |_| Some(Number::Whole(clock::wall().0)),
     ),
+    row(
+        "condition",
+        Count,
+        "By condition: 1 while `/readyz` reports it; otherwise 0",
+        Source::GaugeBy(|view| {
+            conditions::check_all(view.shared)
+                .map(|(name, found)| (name.to_owned(), u64::from(found.is_some()).into()))
+                .collect()
+        }),
+    ),
     gauge(
         "disk_free_bytes",
         Bytes,
@@ -132,6 +143,20 @@ pub(super) static ZEBU: &[Metric] = &[
         Us,
         "Like `prep_process_time`. The node thread answers no client during a step",
         |view| Figures::from(&view.stats.node.step_us),
+    ),
+    gauge(
+        "tree_digest",
+        Count,
+        All,
+        "Digest of the tree: equal on all servers that have the same `tree_zxid`",
+        |view| view.digest.map(|(_, digest)| Number::Whole(digest.cast_signed())),
+    ),
+    gauge(
+        "tree_zxid",
+        Count,
+        All,
+        "The transaction to which `tree_digest` belongs",
+        |view| view.digest.map(|(zxid, _)| Number::Whole(zxid.0)),
     ),
     histogram(
         "zebu_read_latency_seconds",

@@ -1,0 +1,233 @@
+//! The list of everything that can be wrong with a running server, each with its remedy.
+//!
+//! `/readyz`, the metrics, the console and the reply to `srvr` show this list. `zebu status`, `zebu doctor` and
+//! `zebu health` read it from `srvr`, the one four-letter word that is always allowed.
+//!
+//! To add a condition, add a row to [`CHECKS`]. A check must work while the server is stuck, so it waits neither for
+//! another thread nor for the disk. Anybody who can connect can read its text, so the text has no paths of nodes and no
+//! addresses of clients.
+
+use std::fmt::{self, Write as _};
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use zebu_proto::Zxid;
+use zebu_tree::UnfinishedRestore;
+
+use crate::activity::{self, Activity};
+use crate::shared::{ServerRole, Shared};
+
+/// A write to the transaction log or a step of the node is stuck if it takes this long, in milliseconds.
+const STUCK_MS: u64 = 5000;
+/// How long to wait for the lock of the tree. The node thread normally holds it for a few milliseconds.
+const TREE_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// How serious a condition is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Severity {
+    /// Clients should use another server: `/readyz` fails, and so do `zebu status` and `zebu doctor`.
+    NotReady,
+    /// The server is still of use to clients, but `zebu status` and `zebu doctor` fail.
+    Problem,
+    /// The server works. Only `zebu doctor --strict` fails.
+    Warning,
+}
+
+impl Severity {
+    /// Returns the words with which a line of `srvr` begins.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::NotReady => "Not ready",
+            Self::Problem => "Problem",
+            Self::Warning => "Warning",
+        }
+    }
+
+    fn because(self, text: impl Into<String>, remedy: &'static str) -> Condition {
+        Condition {
+            severity: self,
+            text: text.into(),
+            remedy,
+        }
+    }
+}
+
+/// Something that is wrong now.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub(crate) severity: Severity,
+    /// What is wrong, in one line.
+    text: String,
+    /// What an operator can do, in one line.
+    remedy: &'static str,
+}
+
+impl fmt::Display for Condition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}; {}", self.text, self.remedy)
+    }
+}
+
+/// What the checks look at.
+struct Facts<'a> {
+    shared: &'a Shared,
+    /// `None` if the tree stayed locked.
+    tree: Option<TreeFacts>,
+}
+
+#[derive(Clone, Copy)]
+struct TreeFacts {
+    zxid: Zxid,
+    differs_since: Option<Zxid>,
+    was_fuzzy: bool,
+    restore: Option<UnfinishedRestore>,
+}
+
+type Check = fn(&Facts<'_>) -> Option<Condition>;
+
+/// All checks, with their names in the metric `condition`.
+const CHECKS: &[(&str, Check)] = &[
+    ("not_serving", not_serving),
+    ("awaits_data", awaits_data),
+    ("stuck", stuck),
+    ("tree_differs", tree_differs),
+    ("restore", restore),
+    ("disk", disk),
+    ("clients_ahead", clients_ahead),
+];
+
+/// Runs all checks. Returns the name of each, and what it has found. The caller must not hold the lock of the tree.
+pub(super) fn check_all(shared: &Shared) -> impl Iterator<Item = (&'static str, Option<Condition>)> {
+    let tree = shared.replica.try_read_for(TREE_TIMEOUT).map(|replica| TreeFacts {
+        zxid: replica.reported_zxid(),
+        differs_since: replica.tree().differs_since(),
+        was_fuzzy: replica.tree().replayed().is_fuzzy,
+        restore: replica.tree().unfinished_restore(),
+    });
+    let facts = Facts { shared, tree };
+    CHECKS.iter().map(move |(name, check)| (*name, check(&facts)))
+}
+
+/// Returns what is wrong now, the most serious first. The caller must not hold the lock of the tree.
+pub(crate) fn current(shared: &Shared) -> Vec<Condition> {
+    let mut conditions: Vec<_> = check_all(shared).filter_map(|(_, found)| found).collect();
+    conditions.sort_by_key(|condition| condition.severity);
+    conditions
+}
+
+/// Appends one line for each condition to a reply to `srvr`.
+///
+/// Java ZooKeeper has no such lines. They come last and have the form `Key: value`, so that parsers of its reply pass
+/// over them. A healthy server adds nothing, and neither does a read-only server: its reply already says so.
+pub(crate) fn append_lines(shared: &Shared, out: &mut String) {
+    if shared.role() == ServerRole::ReadOnly {
+        return;
+    }
+    for condition in current(shared) {
+        let _ = writeln!(out, "{}: {condition}", condition.severity.name());
+    }
+}
+
+/// Returns all conditions as one text for the console, or `None` if nothing is wrong.
+pub(crate) fn summary(shared: &Shared) -> Option<String> {
+    let texts: Vec<String> = current(shared).iter().map(ToString::to_string).collect();
+    (!texts.is_empty()).then(|| texts.join(". Also, "))
+}
+
+fn not_serving(facts: &Facts<'_>) -> Option<Condition> {
+    const FIND_OTHERS: &str = "if this lasts, start the other servers, and check their quorum and election ports";
+    const USE_OTHERS: &str = "clients must use another server";
+    let shared = facts.shared;
+    let ensemble = &shared.config.ensemble;
+    // `oraclePath` lets one server of two lead alone.
+    let has_quorum = ensemble.oracle_path.is_some() || shared.leader_stats.has_quorum.load(Ordering::Relaxed);
+    let (text, remedy) = match shared.role() {
+        _ if shared.is_stopping() => ("the server is stopping", USE_OTHERS),
+        ServerRole::Looking => ("there is no quorum; this server is looking for a leader", FIND_OTHERS),
+        ServerRole::ReadOnly => ("there is no quorum; this server only answers reads", FIND_OTHERS),
+        ServerRole::Leader if !ensemble.leader_serves => {
+            ("this server leads, and serves no clients (leaderServes=no)", USE_OTHERS)
+        }
+        ServerRole::Leader if !has_quorum => ("this server leads, but has lost its quorum", FIND_OTHERS),
+        ServerRole::Standalone | ServerRole::Leader | ServerRole::Follower | ServerRole::Observer => return None,
+    };
+    Some(Severity::NotReady.because(text, remedy))
+}
+
+fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
+    let has_no_leader = matches!(facts.shared.role(), ServerRole::Looking | ServerRole::ReadOnly);
+    (has_no_leader && facts.shared.store.awaits_refill()).then(|| {
+        Severity::NotReady.because(
+            "this server lacks data, and does not vote until a leader has sent all of it (db.autocreate=false)",
+            "start a quorum of the other servers",
+        )
+    })
+}
+
+fn stuck(facts: &Facts<'_>) -> Option<Condition> {
+    let lasting = |activity| activity::longest_ms(activity).filter(|ms| *ms >= STUCK_MS);
+    let text = if let Some(ms) = lasting(Activity::WriteLog) {
+        format!("a write to the transaction log has not finished for {ms} ms")
+    } else if let Some(ms) = lasting(Activity::HandleEvents) {
+        format!("the thread that handles all writes has been in one step for {ms} ms")
+    } else if facts.tree.is_none() {
+        format!("the tree could not be read within {} ms", TREE_TIMEOUT.as_millis())
+    } else {
+        return None;
+    };
+    let remedy = "check the disk and the load of the machine; kill -3 logs what each thread does";
+    Some(Severity::NotReady.because(text, remedy))
+}
+
+fn tree_differs(facts: &Facts<'_>) -> Option<Condition> {
+    let tree = facts.tree?;
+    if !facts.shared.config.is_distributed() {
+        // The server stays ready, because its clients have no better one.
+        return (tree.differs_since.is_some() || tree.was_fuzzy).then(|| {
+            Severity::Problem.because(
+                "the tree differs from the digests in the files that it was loaded from, so data may be missing",
+                "compare the data with a backup",
+            )
+        });
+    }
+    let zxid = tree.differs_since?;
+    Some(Severity::NotReady.because(
+        format!("the tree differs from that of the leader who wrote transaction {zxid}"),
+        "if the other servers agree with each other, stop this one, move its version-2 folders away, and start it \
+         again; if most followers report this, do so with the leader instead",
+    ))
+}
+
+fn restore(facts: &Facts<'_>) -> Option<Condition> {
+    let (severity, state) = match facts.tree?.restore?.is_interrupted {
+        true => (Severity::NotReady, "was interrupted"),
+        // An interrupted restore also looks like this while a Java server leads and nobody writes.
+        false => (Severity::Problem, "is in progress"),
+    };
+    let mut text = format!("a restore {state}, so the tree is only partly restored and writes are refused");
+    if severity == Severity::Problem {
+        text.push_str("; wait for its end, unless its request has failed");
+    }
+    Some(severity.because(text, UnfinishedRestore::REMEDY))
+}
+
+fn disk(facts: &Facts<'_>) -> Option<Condition> {
+    let room = &facts.shared.disk_room;
+    let severity = if room.is_low() {
+        Severity::Problem
+    } else {
+        Severity::Warning
+    };
+    let remedy = "delete other files, run zebu purge, or enlarge the volume";
+    Some(severity.because(room.warning()?, remedy))
+}
+
+/// This is only a warning, because any client can claim any zxid.
+fn clients_ahead(facts: &Facts<'_>) -> Option<Condition> {
+    let (shared, own) = (facts.shared, facts.tree?.zxid);
+    let seen = shared.stats.clients_ahead.lasting(own, shared.clock.mono())?;
+    Some(Severity::Warning.because(
+        format!("clients are refused because they have seen zxid {seen}, and this server is only at {own}"),
+        "if the data was restored from files or emptied, restart these clients; the log has their addresses",
+    ))
+}
