@@ -10,6 +10,7 @@ use crate::exit_codes::{self, Failure};
 use crate::shell::client::{Server, Servers};
 use crate::shell::protection::ProtectionOptions;
 use crate::status::Ask;
+use crate::status::answer::{self, Level};
 
 /// Ports to query if no address is given: the default admin port and the default client port.
 const DEFAULT_PORTS: [u16; 2] = [8080, 2181];
@@ -49,7 +50,7 @@ pub(crate) struct Health {
 /// The kind of health check to run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Question {
-    /// Is the server ready for clients? This requires a quorum and a working disk.
+    /// Is the server ready for clients? This requires a quorum, a working disk, and the same tree as the leader.
     Ready,
     /// Does the process work?
     Live,
@@ -99,7 +100,7 @@ impl Question {
             Self::Ready if response.contains("READ-ONLY mode") => Some(Err(
                 "not ready: there is no quorum; the server only answers reads".to_owned(),
             )),
-            Self::Ready if response.contains("\nMode: ") => yes(),
+            Self::Ready if response.contains("\nMode: ") => Some(by_conditions(response)),
             Self::Ready => None,
             // A server that rejects the command as not whitelisted has still responded, so it counts as alive.
             Self::Live | Self::Startup => match response == "imok" || response.contains("not in the whitelist") {
@@ -107,6 +108,22 @@ impl Question {
                 false => None,
             },
         }
+    }
+}
+
+/// Makes the text of `/readyz` from the response to `srvr` of a server that serves clients.
+fn by_conditions(response: &str) -> Result<String, String> {
+    let conditions = answer::conditions(response);
+    let is_ready = conditions.iter().all(|condition| condition.level != Level::NotReady);
+    let lines = conditions.iter().map(|condition| match condition.level {
+        Level::NotReady => format!("not ready: {}", condition.text),
+        Level::Problem | Level::Warning => format!("warning: {}", condition.text),
+    });
+    let lines: Vec<String> = is_ready.then(|| "ready".to_owned()).into_iter().chain(lines).collect();
+    if is_ready {
+        Ok(lines.join("\n"))
+    } else {
+        Err(lines.join("\n"))
     }
 }
 
@@ -152,7 +169,8 @@ impl Health {
             answered.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
         };
         // The port may be an admin port or a client port. Try HTTP first, and fall back to a four-letter command. A
-        // client port simply closes the connection when it receives an HTTP request.
+        // client port simply closes the connection when it receives an HTTP request, except that it fails `/startupz`
+        // while the data is being loaded: no four-letter word tells this state from a missing quorum.
         if let Ok(response) = send(&format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n"))
             && let Some(answer) = self.question.by_page(&response)
         {
@@ -206,5 +224,19 @@ mod tests {
         assert_eq!(is_yes(Question::Live, forbidden), Some(true));
         assert_eq!(is_yes(Question::Live, "imok"), Some(true));
         assert_eq!(is_yes(Question::Startup, ""), None);
+    }
+
+    #[test]
+    fn conditions_in_srvr_count_as_on_the_admin_port() {
+        let answer = |lines: &str| {
+            Question::Ready
+                .by_word(&format!("Zxid: 0x1\nMode: follower\n{lines}"))
+                .unwrap()
+        };
+        assert_eq!(answer("Problem: a\n"), Ok("ready\nwarning: a".to_owned()));
+        assert_eq!(
+            answer("Not ready: a\nWarning: b\n"),
+            Err("not ready: a\nwarning: b".to_owned())
+        );
     }
 }

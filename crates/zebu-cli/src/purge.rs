@@ -22,16 +22,18 @@ use crate::date::{self, date};
 use crate::exit_codes;
 use crate::inspect::is_undamaged;
 
+const VERSION_DIR: &str = "version-2";
+
 /// Delete old snapshots and logs.
 ///
 /// Keeps the newest undamaged snapshots and every log file that they need. The server may keep running. It can also do this
-/// itself: see autopurge.purgeInterval.
+/// itself: see autopurge.purgeInterval. Copies such as snapshot.b3.old are neither counted nor deleted.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu purge -n 3 /var/lib/zookeeper
   zebu purge -n 5 /var/log/zookeeper /var/lib/zookeeper    dataLogDir, then dataDir", &CODES))]
 pub(crate) struct Purge {
-    /// The transaction log directory: dataLogDir if that is set, otherwise dataDir.
+    /// The transaction log directory: dataLogDir if that is set, otherwise dataDir. Its folder version-2 works too.
     log_dir: PathBuf,
     /// dataDir, if it is another directory.
     data_dir: Option<PathBuf>,
@@ -131,7 +133,11 @@ impl Plan {
     fn make(log_dir: &Path, data_dir: &Path, count: usize) -> Result<Option<Self>, PurgeError> {
         let mut snapshots = Vec::new();
         for path in files(data_dir)? {
-            snapshots.extend(SnapshotFile::at(&RealDisk, &path));
+            snapshots.extend(
+                SnapshotFile::at(&RealDisk, &path)
+                    .ok()
+                    .filter(|snapshot| !snapshot.is_copy()),
+            );
         }
         snapshots.sort_by_key(|snapshot| std::cmp::Reverse(snapshot.zxid));
         let mut logs = Vec::new();
@@ -145,6 +151,13 @@ impl Plan {
                 advice,
             ));
         }
+        if logs.is_empty() {
+            let (what, advice) = match snapshots.is_empty() {
+                true => ("snapshots or log files", "is this the server's dataDir?"),
+                false => ("log files", "if dataLogDir is set, name it before dataDir"),
+            };
+            note(&format!("there are no {what} in {}: {advice}", log_dir.display()));
+        }
         // Verifying snapshots is slow, so first check whether there would be anything to delete if they were all
         // intact.
         let newest: Vec<_> = snapshots.iter().take(count).collect();
@@ -154,6 +167,13 @@ impl Plan {
         }
         let undamaged = snapshots.iter().filter(|snapshot| is_undamaged(snapshot));
         let kept: Vec<_> = undamaged.take(count).collect();
+        if kept.len() < count {
+            note(&format!(
+                "nothing is deleted, because only {} of {} snapshots are undamaged",
+                kept.len(),
+                snapshots.len()
+            ));
+        }
         let plan = Self::keeping(&kept, count, &snapshots, &logs)?;
         Ok((!plan.old.is_empty()).then_some(plan))
     }
@@ -186,18 +206,39 @@ impl Plan {
     }
 }
 
-/// Lists the snapshots and log files in `version-2`, and checks that they can be read. The result is empty if this
-/// directory does not exist.
+/// Says why less is deleted than the user may expect. Standard output is left to the lines of Java ZooKeeper.
+fn note(text: &str) {
+    let _ = writeln!(io::stderr(), "note: {text}");
+}
+
+/// Lists the snapshots and log files in the folder `version-2` of `directory`, or in `directory` if it is that folder.
 fn files(directory: &Path) -> Result<BTreeSet<PathBuf>, PurgeError> {
-    fs::metadata(directory).map_err(PurgeError::at("cannot read", directory))?;
-    let inner = directory.join("version-2");
-    let entries = match fs::read_dir(&inner) {
+    let real = fs::canonicalize(directory).map_err(PurgeError::at("cannot read", directory))?;
+    let folder = directory.join(VERSION_DIR);
+    let inner = files_in(&folder)?;
+    if inner.is_empty() && (directory.ends_with(VERSION_DIR) || real.ends_with(VERSION_DIR)) {
+        return files_in(directory);
+    }
+    let is_data = |path: &PathBuf| LogFile::at(&RealDisk, path).is_ok() || SnapshotFile::at(&RealDisk, path).is_ok();
+    if !folder.exists() && files_in(directory)?.iter().any(is_data) {
+        // No server uses these files, so they may be a backup.
+        let advice =
+            io::Error::other("its snapshots and logs are not in a folder version-2; name the server's dataDir");
+        return Err(PurgeError::at("nothing is deleted in", directory)(advice));
+    }
+    Ok(inner)
+}
+
+/// Lists the snapshots and log files in a folder, and checks that they can be read. The result is empty if the folder
+/// does not exist.
+fn files_in(inner: &Path) -> Result<BTreeSet<PathBuf>, PurgeError> {
+    let entries = match fs::read_dir(inner) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(BTreeSet::new()),
-        result => result.map_err(PurgeError::at("cannot read", &inner))?,
+        result => result.map_err(PurgeError::at("cannot read", inner))?,
     };
     let mut files = BTreeSet::new();
     for entry in entries {
-        let path = entry.map_err(PurgeError::at("cannot read", &inner))?.path();
+        let path = entry.map_err(PurgeError::at("cannot read", inner))?.path();
         let name = path.file_name().unwrap_or_default().as_encoded_bytes();
         if !path.is_file() || !(name.starts_with(b"log.") || name.starts_with(b"snapshot.")) {
             continue;
@@ -342,5 +383,37 @@ mod tests {
         let (start, path) = out.split_once('\t').unwrap();
         assert!(start.starts_with("Removing file: ") && start.ends_with('M'), "{out}");
         assert_eq!(path.trim_end(), directory.path("snapshot.1").display().to_string());
+    }
+
+    #[test]
+    fn folder_version_2_is_purged_and_one_with_another_name_is_refused() {
+        let directory = Directory::new(&[1, 3, 5, 7], &[1]);
+        let (inner, backup) = (directory.path(""), directory.0.path().join("backup"));
+        fs::rename(&inner, &backup).unwrap();
+        let error = purge(&backup, &backup, 3, &mut Vec::new()).unwrap_err();
+        assert!(error.to_string().contains("not in a folder version-2"), "{error}");
+        fs::rename(&backup, &inner).unwrap();
+        purge(&inner, &inner, 3, &mut Vec::new()).unwrap();
+        assert!(!directory.path("snapshot.1").exists() && directory.path("snapshot.3").exists());
+    }
+
+    #[test]
+    fn copies_are_neither_deleted_nor_counted() {
+        let directory = Directory::new(&[1, 3, 5, 7], &[1]);
+        for copy in ["snapshot.1.old", "snapshot.7.bak"] {
+            fs::copy(directory.path("snapshot.1"), directory.path(copy)).unwrap();
+            directory.date(copy, 1);
+        }
+        assert_eq!(
+            directory.purged(3),
+            [
+                "log.1",
+                "snapshot.1.old",
+                "snapshot.3",
+                "snapshot.5",
+                "snapshot.7",
+                "snapshot.7.bak"
+            ]
+        );
     }
 }

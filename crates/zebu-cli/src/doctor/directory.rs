@@ -1,4 +1,5 @@
-//! Checks the data directories' ownership, permissions and contents. Reads only file names and metadata.
+//! Checks the data directories' ownership, permissions and contents. Reads file names, metadata, the markers and the
+//! newest snapshot.
 
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
@@ -6,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use zebu_sasl::{JaasFile, Section};
 use zebu_server::Config;
-use zebu_store::{LogFile, RealDisk, SnapshotFile};
+use zebu_store::{LogFile, RealDisk, SnapshotFile, StoreOptions};
 use zebu_tls::Password;
 
 use super::finding::Findings;
+use crate::inspect::is_undamaged;
 use crate::size::size;
 
 const AREA: &str = "data";
@@ -22,7 +24,7 @@ const NAMES_MAX: usize = 5;
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
-const KNOWN: [&str; 9] = [
+const KNOWN: [&str; 10] = [
     "acceptedEpoch",
     "currentEpoch",
     "acceptedEpoch.tmp",
@@ -31,6 +33,7 @@ const KNOWN: [&str; 9] = [
     "zebu.lock",
     "zebu.newest-log",
     "zebu.expected-log",
+    "zebu.refilling",
     ".lock",
 ];
 
@@ -58,7 +61,66 @@ pub(super) fn examine(config: &Config, findings: &mut Findings) {
             findings,
         );
     }
+    beginning(config, findings);
+    refill(config, findings);
     secrets(config, findings);
+}
+
+/// Checks that there is a snapshot for the log to continue, and that the newest one is undamaged.
+fn beginning(config: &Config, findings: &mut Findings) {
+    let inner = config.data_dir.join("version-2");
+    let contents = match list(&inner) {
+        Ok(contents) => contents,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Contents::default(),
+        // `directory` has reported this.
+        Err(_) => return,
+    };
+    let has_logs = list(&config.data_log_dir.join("version-2")).is_ok_and(|contents| !contents.logs.is_empty());
+    if has_logs && contents.snapshots.is_empty() && contents.copies.is_empty() && !config.storage.snapshot_trust_empty {
+        findings.problem(
+            AREA,
+            format!("{}: there are log files, but no snapshot", inner.display()),
+            "the beginning of the data is missing, and the server does not start; restore a snapshot, or let the \
+             server copy the data of its leader",
+        );
+    }
+    let snapshots = contents.snapshots.iter().filter(|name| !name.ends_with("tmp"));
+    let newest = snapshots
+        .filter_map(|name| SnapshotFile::at(&RealDisk, &inner.join(name)).ok())
+        .max();
+    if let Some(damaged) = newest.filter(|newest| !is_undamaged(newest)) {
+        findings.warning(
+            AREA,
+            format!("{} is damaged or incomplete", damaged.path.display()),
+            "a Java server may still be writing it; otherwise a restart needs an older snapshot and all logs since: keep \
+             them, and see what zebu inspect says about the file",
+        );
+    }
+}
+
+/// Reports a member that would not vote after a start, because it has only a part of its leader's data.
+fn refill(config: &Config, findings: &mut Findings) {
+    let options = StoreOptions {
+        log_dir: config.data_log_dir.clone(),
+        ..StoreOptions::new(&config.data_dir)
+    };
+    let inner = config.data_dir.join("version-2");
+    match zebu_store::is_partly_refilled(&RealDisk, &options) {
+        Ok(false) => {}
+        Ok(true) => findings.warning(
+            AREA,
+            format!(
+                "{}: the copy of the leader's data is not complete: zebu.refilling",
+                inner.display()
+            ),
+            "this server does not vote until a leader has sent it everything; keep a quorum of the others running",
+        ),
+        Err(error) => findings.warning(
+            AREA,
+            error.to_string(),
+            "a server that cannot read this file does not start",
+        ),
+    }
 }
 
 /// Kinds of files that belong in a directory.
@@ -77,8 +139,8 @@ struct Contents {
     cuts: Vec<String>,
     /// Files left by interrupted writes.
     temporary: Vec<String>,
-    /// Marker files indicating that the server has not finished copying the leader's data.
-    refills: Vec<String>,
+    /// An operator's files whose names begin like those of snapshots.
+    copies: Vec<String>,
     unknown: Vec<String>,
     /// Files whose owner differs from the directory's owner.
     foreign: Vec<String>,
@@ -177,19 +239,20 @@ impl Contents {
     fn add(&mut self, path: &Path, name: String, metadata: &Metadata) {
         // `LogFile::at` and `SnapshotFile::at` fail if the file name is not that of a log or a snapshot.
         let is_log = metadata.is_file() && LogFile::at(&RealDisk, path).is_ok();
-        let is_snapshot = metadata.is_file() && SnapshotFile::at(&RealDisk, path).is_ok();
+        let snapshot = SnapshotFile::at(&RealDisk, path);
+        let is_snapshot = metadata.is_file() && snapshot.is_ok();
         let kind = if is_log {
             &mut self.logs
         } else if is_snapshot && metadata.len() == 0 {
             &mut self.empty_snapshots
+        } else if is_snapshot && snapshot.is_ok_and(|snapshot| snapshot.is_copy()) {
+            &mut self.copies
         } else if is_snapshot {
             &mut self.snapshots
         } else if name.starts_with("cut-from-") {
             &mut self.cuts
         } else if name.starts_with("zebu-tmp.") || name.ends_with(".zebu-tmp") {
             &mut self.temporary
-        } else if name == "zebu.refilling" {
-            &mut self.refills
         } else if KNOWN.contains(&name.as_str()) {
             return;
         } else {
@@ -226,9 +289,9 @@ impl Contents {
             "left by a full disk or a crash; they contain nothing, and servers skip them",
         );
         warn(
-            &self.refills,
-            "the copy of the leader's data is not complete",
-            "this server does not vote until a leader has sent it everything; keep a quorum of the others running",
+            &self.copies,
+            "copies that are named like snapshots",
+            "a server loads such a file if it is the newest, and a purge by Java ZooKeeper deletes it; move them away",
         );
         warn(
             &self.unknown,
@@ -249,15 +312,6 @@ impl Contents {
                 "snapshots, although dataDir is another directory",
                 "this prevents startup; move them to version-2 in dataDir if they are newer than the \
                  snapshots there",
-            );
-        }
-        let needs_snapshot = expected.snapshots && expected.logs && !config.storage.snapshot_trust_empty;
-        if needs_snapshot && self.snapshots.is_empty() && !self.logs.is_empty() {
-            findings.problem(
-                AREA,
-                format!("{place}: there are log files, but no snapshot"),
-                "the beginning of the data is missing, and the server does not start; restore a snapshot, or let the \
-                 server copy the data of its leader",
             );
         }
         if !self.cuts.is_empty() {
@@ -370,10 +424,23 @@ fn has_password(file: &Path) -> bool {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
+    use zebu_store::{Compression, Sections, Store};
     use zebu_tls::StoreFile;
 
     use super::super::finding::Severity;
     use super::*;
+
+    fn whole_snapshot(compression: Compression) -> Vec<u8> {
+        let dir = tempfile::tempdir().unwrap();
+        let options = StoreOptions {
+            compression,
+            ..StoreOptions::new(dir.path())
+        };
+        let store = Store::open(std::sync::Arc::new(RealDisk), options).unwrap();
+        let mut writer = store.snapshot_writer(zebu_proto::Zxid::ZERO).unwrap();
+        writer.write(b"\0\0\0\0\0\0\0\0\0\0\0\x01/").unwrap();
+        fs::read(writer.finish(Sections::default()).unwrap().path).unwrap()
+    }
 
     fn examined(files: &[&str], log_dir: Option<&str>) -> Vec<(Severity, String)> {
         let dir = tempfile::tempdir().unwrap();
@@ -381,7 +448,13 @@ mod tests {
         for file in files {
             let path = dir.path().join(file);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
-            fs::write(path, if file.ends_with("empty") { "" } else { "x" }).unwrap();
+            let bytes = match path.extension().and_then(|ending| ending.to_str()) {
+                Some("empty") => Vec::new(),
+                Some("0") => whole_snapshot(Compression::None),
+                Some("gz") => whole_snapshot(Compression::Gz),
+                _ => b"5".to_vec(),
+            };
+            fs::write(path, bytes).unwrap();
         }
         let mut config = Config::for_test(dir.path());
         if let Some(log_dir) = log_dir {
@@ -418,6 +491,8 @@ mod tests {
             "version-2/snapshot.5.empty",
             "version-2/log.1.bak",
             "version-2/notes.txt",
+            "version-2/snapshot.3",
+            "version-2/snapshot.b3.old",
             "version-2/cut-from-log.1-at-16",
             "version-2/zebu.refilling",
         ];
@@ -425,13 +500,18 @@ mod tests {
             (Severity::Warning, "version-2: empty snapshots: snapshot.5.empty"),
             (
                 Severity::Warning,
-                "version-2: the copy of the leader's data is not complete: zebu.refilling",
+                "version-2: copies that are named like snapshots: snapshot.b3.old",
             ),
             (
                 Severity::Warning,
                 "version-2: files that belong to no ZooKeeper server: log.1.bak, notes.txt",
             ),
             (Severity::Note, "version-2: cut-from-log.1-at-16"),
+            (Severity::Warning, "version-2/snapshot.3 is damaged or incomplete"),
+            (
+                Severity::Warning,
+                "version-2: the copy of the leader's data is not complete: zebu.refilling",
+            ),
         ];
         assert_eq!(
             examined(&files, None),
@@ -487,6 +567,10 @@ mod tests {
         };
         assert_eq!(
             facts(&["version-2/log.1"], None),
+            ["version-2: there are log files, but no snapshot"]
+        );
+        assert_eq!(
+            facts(&["version-2/currentEpoch", "log/version-2/log.1"], Some("log")),
             ["version-2: there are log files, but no snapshot"]
         );
         let outside = facts(&["version-2/snapshot.0", "snapshot.5", "log.6"], None);

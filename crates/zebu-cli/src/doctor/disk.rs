@@ -112,6 +112,11 @@ fn flushes(directory: &Path, findings: &mut Findings) {
             format!("{name}: a small file was not written within {} s", HUNG_AFTER.as_secs()),
             "the disk is stuck or overloaded, and a server there cannot answer writes; check the kernel's log",
         ),
+        Some(Err(error)) if error.kind() != io::ErrorKind::PermissionDenied => findings.problem(
+            AREA,
+            format!("{name}: cannot write and flush a small file: {error}"),
+            "a server cannot log writes there; make room, mount the volume for writing, or check the kernel's log",
+        ),
         Some(Err(error)) => findings.note(
             AREA,
             format!("{name}: cannot measure flushes: {error}"),

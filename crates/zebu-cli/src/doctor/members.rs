@@ -53,7 +53,7 @@ impl Members<'_> {
             if self.config.is_some() {
                 let advice =
                     "name the client addresses of running servers; a port that accepts only TLS needs --trust-store";
-                findings.note(
+                findings.warning(
                     "members",
                     "no server was queried: the file has no client address",
                     advice,
@@ -66,13 +66,11 @@ impl Members<'_> {
         if !self.are_named && seen.iter().all(is_silent) {
             let servers: Vec<String> = self.servers.iter().map(Server::to_string).collect();
             let fact = format!("no server answers at {}", servers.join(", "));
-            return findings.note("members", fact, "if a server runs there, name its client address");
+            // Not a problem, because the files of a server are also examined before its first start.
+            let advice = "only the files were examined; start the servers, or name their client addresses if they run";
+            return findings.warning("members", fact, advice);
         }
-        let target = verdict::leader(&seen).map(|(_, served)| served.zxid);
-        if let Some(target) = target.filter(|target| target.counter() > 0) {
-            ask.wait_for_zxid(target, &mut seen);
-            ask.query_digests_again(&mut seen);
-        }
+        let target = ask.settle(&mut seen);
         let list = self.list(&seen);
         report(verdict::judge_selection(&list, &seen, target), &seen, findings);
         drift(&seen, findings);
@@ -87,7 +85,8 @@ impl Members<'_> {
     fn list(&self, seen: &[Seen]) -> QuorumConfig {
         let answered = seen.iter().filter_map(|one| Some(&one.configured.as_ref().ok()?.list));
         let newest = answered.max_by_key(|list| (list.version, list.members.len()));
-        let listed = self.config.map(|config| &config.ensemble.membership);
+        let distributed = self.config.filter(|config| config.is_distributed());
+        let listed = distributed.map(|config| &config.ensemble.membership);
         let list = newest.filter(|list| !list.members.is_empty()).or(listed);
         list.cloned().unwrap_or_default()
     }
@@ -139,6 +138,9 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
     for problem in verdict.problems {
         findings.problem("members", problem, "");
     }
+    for warning in verdict.warnings {
+        findings.warning("members", warning, "");
+    }
     for note in verdict.notes {
         findings.note("members", note, "");
     }
@@ -167,7 +169,7 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
             }
         }
     }
-    let is_checked = !values.is_empty() && seen.len() > 1;
+    let is_checked = seen.iter().filter(|one| one.configured.is_ok()).count() > 1;
     let differing: Vec<_> = values.iter().filter(|(_, by_value)| by_value.len() > 1).collect();
     for (key, by_value) in &differing {
         findings.warning(
@@ -313,7 +315,8 @@ fn ephemerals(ask: &Ask, seen: &[Seen], findings: &mut Findings) {
 /// session list. Returns (session id, path) pairs, or `None` if the format is not recognized.
 fn orphans(dump: &str) -> Option<BTreeSet<(String, String)>> {
     let (sessions, rest) = dump.split_once("ephemeral nodes dump:")?;
-    let (nodes, _) = rest.split_once("Connections dump:")?;
+    // A Java server that uses Netty lists no connections.
+    let nodes = rest.split("\nConnections dump:").next()?;
     let id = |line: &str| {
         let word = line.split([':', '\t', ' ']).next()?;
         u64::from_str_radix(word.strip_prefix("0x")?, 16).ok()
@@ -350,6 +353,7 @@ mod tests {
         let found = orphans(DUMP).unwrap();
         let expected = ["/b", "/c d"].map(|path| ("0x2000b".to_owned(), path.to_owned()));
         assert_eq!(found, BTreeSet::from(expected));
+        assert_eq!(orphans(&DUMP.replace("Connections dump:\n", "")), Some(found));
         let follower = DUMP.replace("\t0x1000a\n", "\t0x1000a\n0x2000b\t4000ms\n");
         assert!(orphans(&follower).unwrap().is_empty());
         assert_eq!(

@@ -139,8 +139,12 @@ impl Doctor {
             ),
             Ok(()) => findings.good(
                 "configuration",
-                format!("a server with {} starts; {see}", file.display()),
+                format!("a server accepts the settings in {}; {see}", file.display()),
             ),
+        }
+        if let Some(notice) = config.console_notice() {
+            // This is the default, so it does not fail `--strict`.
+            findings.note("console", notice.kind.to_string(), "");
         }
         Some(config)
     }

@@ -13,6 +13,10 @@ const DIGESTS_MAX: usize = 1024;
 const SETTINGS_MAX: usize = 100;
 /// Strings from a server are truncated to this many characters when printed.
 const SHOWN_CHARS: usize = 60;
+/// Maximum number of conditions to keep from one response.
+const CONDITIONS_MAX: usize = 20;
+/// The text of a condition, with its remedy, is truncated to this many characters.
+const CONDITION_CHARS: usize = 600;
 
 /// The role of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,6 +64,42 @@ pub(crate) struct Served {
     pub(crate) outstanding: u64,
     /// Number of nodes in the server's tree.
     pub(crate) nodes: Option<u64>,
+    pub(crate) conditions: Vec<Condition>,
+}
+
+/// Something that a zebu server reports as wrong with itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Condition {
+    pub(crate) level: Level,
+    /// What is wrong, and what to do.
+    pub(crate) text: String,
+}
+
+/// How serious a [`Condition`] is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// Clients should use another server.
+    NotReady,
+    /// The server is of use to clients, but not healthy.
+    Problem,
+    /// The server works.
+    Warning,
+}
+
+/// Parses the lines that a zebu server appends to its response to `srvr` while something is wrong.
+pub(crate) fn conditions(text: &str) -> Vec<Condition> {
+    let read = |line: &str| {
+        let (key, text) = line.split_once(": ")?;
+        let level = match key {
+            "Not ready" => Level::NotReady,
+            "Problem" => Level::Problem,
+            "Warning" => Level::Warning,
+            _ => return None,
+        };
+        let text = clean_up_to(text, CONDITION_CHARS);
+        Some(Condition { level, text })
+    };
+    text.lines().filter_map(read).take(CONDITIONS_MAX).collect()
 }
 
 /// A zxid, displayed in the format that the servers use.
@@ -130,6 +170,7 @@ pub(crate) fn srvr(text: &str) -> Result<Served, Refusal> {
             connections: value("Connections")?.trim().parse().ok()?,
             outstanding: value("Outstanding")?.trim().parse().ok()?,
             nodes: value("Node count").and_then(|count| count.trim().parse().ok()),
+            conditions: conditions(text),
         })
     };
     read().ok_or_else(|| Refusal::Nonsense(clean(text)))
@@ -161,6 +202,10 @@ pub(crate) struct Monitored {
     pub(crate) open_files_max: Option<u64>,
     /// How far the server's clock is ahead of this machine's, in milliseconds. Only zebu reports its time.
     pub(crate) clock_ahead_ms: Option<i64>,
+    /// The last applied transaction, and the digest of the tree after it. Only zebu reports these.
+    pub(crate) tree: Option<(Zxid, i64)>,
+    /// Whether the server lacks disk space. Early versions of zebu report this only here.
+    pub(crate) is_disk_full: bool,
 }
 
 /// Parses the response to `mntr`.
@@ -172,12 +217,13 @@ pub(crate) fn mntr(text: &str) -> Result<Monitored, Refusal> {
     if !text.contains("zk_version") {
         return Err(Refusal::Nonsense(clean(text)));
     }
-    let count = |key: &str| {
+    let number = |key: &str| {
         let mut lines = text.lines();
         let value = lines.find_map(|line| line.strip_prefix(key)?.strip_prefix('\t'))?;
         // Java servers report some counts with a decimal point, for example 2.0.
-        value.trim().trim_end_matches(".0").parse::<u64>().ok()
+        value.trim().trim_end_matches(".0").parse::<i64>().ok()
     };
+    let count = |key: &str| u64::try_from(number(key)?).ok();
     // `zk_synced_followers` includes non-voting followers, so subtract them.
     let without = count("zk_synced_non_voting_followers").unwrap_or(0);
     Ok(Monitored {
@@ -188,6 +234,8 @@ pub(crate) fn mntr(text: &str) -> Result<Monitored, Refusal> {
         open_files: count("zk_open_file_descriptor_count"),
         open_files_max: count("zk_max_file_descriptor_count"),
         clock_ahead_ms: count("zk_clock_ms").and_then(ahead_of_this_machine),
+        tree: count("zk_tree_zxid").map(Zxid).zip(number("zk_tree_digest")),
+        is_disk_full: count("zk_disk_is_nearly_full") == Some(1),
     })
 }
 
@@ -257,9 +305,13 @@ pub(crate) fn hash(text: &str) -> Result<Digests, Refusal> {
 
 /// Truncates text from a server, and replaces control characters so that it cannot inject terminal escape sequences.
 pub(crate) fn clean(text: &str) -> String {
-    let shown = text.chars().take(SHOWN_CHARS);
+    clean_up_to(text, SHOWN_CHARS)
+}
+
+fn clean_up_to(text: &str, chars_max: usize) -> String {
+    let shown = text.chars().take(chars_max);
     let mut clean: String = shown.map(|c| if c.is_control() { ' ' } else { c }).collect();
-    if text.chars().nth(SHOWN_CHARS).is_some() {
+    if text.chars().nth(chars_max).is_some() {
         clean.push('…');
     }
     clean.trim().to_owned()
@@ -283,6 +335,7 @@ mod tests {
             connections: 4,
             outstanding: 2,
             nodes: Some(5),
+            conditions: Vec::new(),
         };
         assert_eq!(served, expected);
         assert_eq!((served.zxid.epoch(), served.zxid.counter()), (1, 0xa0f));

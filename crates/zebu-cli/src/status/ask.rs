@@ -90,6 +90,19 @@ impl Ask {
         });
     }
 
+    /// Queries the numbers of nodes again, and forgets those that have changed. A Java server does not read its zxid and
+    /// its number of nodes at the same moment, so the two belong together only while both stand still.
+    pub(crate) fn confirm_node_counts(&self, seen: &mut [Seen]) {
+        thread::sleep(PAUSE);
+        for one in seen {
+            let Ok(served) = &mut one.served else { continue };
+            let again = self.word(&one.server, "srvr").and_then(|text| answer::srvr(&text));
+            if !again.is_ok_and(|again| (again.zxid, again.nodes) == (served.zxid, served.nodes)) {
+                served.nodes = None;
+            }
+        }
+    }
+
     /// Fetches the tree digests (checksums) again. Skips the servers whose previous `hash` query failed.
     pub(crate) fn query_digests_again(&self, seen: &mut [Seen]) {
         thread::scope(|scope| {

@@ -1,13 +1,14 @@
 //! `zebu status`: reports the state of an ensemble of zebu and Java servers.
 //!
 //! `ask` sends four-letter commands, which every ZooKeeper server supports, and `answer` parses the responses.
-//! `verdict` finds problems, and `report` prints a table or JSON.
+//! `verdict` and `trees` find problems, and `report` prints a table or JSON.
 
 pub(crate) mod answer;
 pub(crate) mod ask;
 mod report;
 #[cfg(test)]
 mod tests;
+mod trees;
 pub(crate) mod verdict;
 mod word;
 
@@ -46,8 +47,8 @@ const ASKED_MAX: usize = 64;
 A server answers all questions with 4lw.commands.whitelist=srvr,mntr,conf,hash in its zoo.cfg; Java allows only srvr by default.
 
 The exit code is 0 if one server leads and all others serve clients, have applied what the leader had applied when it was first asked,
-and have equal trees as far as digests can be compared. Otherwise it is 1, and each line `problem:` says what is wrong and what
-to do. It is 2 if the arguments are invalid.
+have equal trees as far as they can be compared, and report no problem themselves. Otherwise it is 1, and each line `problem:` says
+what is wrong and what to do. It is 2 if the arguments are invalid.
 
 If the list of servers has no client port for a server, the port of the first named server is tried.")]
 pub(crate) struct Status {
@@ -131,13 +132,22 @@ impl Ask {
         let list = self.newest_list(&seen);
         let others = unqueried_members(&list, &seen, self.protection.tls.is_some());
         seen.extend(self.query_all(&others));
-        // Poll any lagging servers, to give them time to reach the zxid that the leader reported.
-        let target = verdict::leader(&seen).map(|(_, served)| served.zxid);
-        if let Some(target) = target.filter(|target| target.counter() > 0) {
-            self.wait_for_zxid(target, &mut seen);
-            self.query_digests_again(&mut seen);
-        }
+        let target = self.settle(&mut seen);
         Report::new(list, seen, target)
+    }
+
+    /// Asks again where responses may differ only because they were given at different moments. Returns the zxid that
+    /// the leader reported, which the other servers have had time to reach.
+    pub(crate) fn settle(&self, seen: &mut [Seen]) -> Option<answer::Zxid> {
+        let target = verdict::leader(seen).map(|(_, served)| served.zxid);
+        if let Some(target) = target.filter(|target| target.counter() > 0) {
+            self.wait_for_zxid(target, seen);
+            self.query_digests_again(seen);
+        }
+        if trees::node_counts_differ(seen) {
+            self.confirm_node_counts(seen);
+        }
+        target
     }
 
     /// Returns the newest ensemble membership list that any server reported. Returns an empty list if no server

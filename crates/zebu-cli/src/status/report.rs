@@ -8,6 +8,7 @@ use zebu_proto::quorum::QuorumConfig;
 
 use super::answer::{Mode, Refusal, Zxid};
 use super::ask::Seen;
+use super::trees;
 use super::verdict::{self, Verdict};
 use crate::size::size;
 
@@ -85,11 +86,15 @@ impl Report {
         for note in &self.verdict.notes {
             let _ = writeln!(text, "note: {note}");
         }
+        for warning in &self.verdict.warnings {
+            let _ = writeln!(text, "warning: {warning}");
+        }
         for problem in &self.verdict.problems {
             let _ = writeln!(text, "problem: {problem}");
         }
         if self.is_healthy() {
             text.push_str(match self.verdict.is_partial {
+                _ if !self.verdict.warnings.is_empty() => "no problems, but warnings\n",
                 true => "all queried servers are well\n",
                 false => "all is well\n",
             });
@@ -153,6 +158,8 @@ impl Report {
                 "members": members.collect::<Vec<_>>(),
             },
             "problems": self.verdict.problems,
+            "warnings": self.verdict.warnings,
+            "partial": self.verdict.is_partial,
             "notes": self.verdict.notes,
         });
         format!("{document:#}\n")
@@ -214,7 +221,7 @@ impl Report {
     /// one. Returns that transaction's zxid and whether the digests match.
     fn compared(&self, one: &Seen) -> Option<(Zxid, bool)> {
         let (leader, _) = verdict::leader(&self.seen)?;
-        verdict::compared(leader, one)
+        trees::compared(leader, one)
     }
 }
 

@@ -25,6 +25,7 @@ fn serving(sid: i64, mode: Mode, counter: u64) -> Seen {
             connections: 1,
             outstanding: 0,
             nodes: Some(5),
+            conditions: Vec::new(),
         }),
         monitored: Ok(Monitored {
             synced_voters: (mode == Mode::Leader).then_some(2),
@@ -58,6 +59,15 @@ fn three() -> [Seen; 3] {
         serving(2, Mode::Leader, 200),
         serving(3, Mode::Follower, 201),
     ]
+}
+
+fn only_srvr(one: Seen) -> Seen {
+    Seen {
+        monitored: Err(Refusal::NotAllowed),
+        configured: Err(Refusal::NotAllowed),
+        digests: Err(Refusal::NotAllowed),
+        ..one
+    }
 }
 
 fn check(seen: &[Seen], problems: &[&str]) -> Verdict {
@@ -197,18 +207,14 @@ fn follower_is_up_to_date_in_a_new_epoch_without_transactions() {
 
 #[test]
 fn servers_that_allow_only_srvr_are_checked_with_what_is_known() {
-    let mut seen = three();
-    for one in &mut seen {
-        one.monitored = Err(Refusal::NotAllowed);
-        one.configured = Err(Refusal::NotAllowed);
-        one.digests = Err(Refusal::NotAllowed);
-    }
+    let mut seen = three().map(only_srvr);
     // A server reports its id in its response to `conf`. Without that response, servers are matched to ensemble members
     // by address.
     let verdict = check(&seen, &[]);
     assert!(verdict.notes[0].starts_with("zk2:2181 does not report how many followers"));
-    assert!(verdict.notes[1].starts_with("zk1:2181 does not answer mntr, conf, hash: for a complete check"));
-    assert_eq!(verdict.notes.len(), 4);
+    assert!(verdict.notes[1].starts_with("the trees of zk2:2181 and zk3:2181 were not compared"));
+    assert!(verdict.notes[2].starts_with("zk1:2181 does not answer mntr, conf, hash: for a complete check"));
+    assert_eq!(verdict.notes.len(), 5);
     seen[0].served = Err(Refusal::NotAllowed);
     check(
         &seen,
@@ -276,4 +282,84 @@ problem: zk3:2181 is at 0x2000000c6, but the leader was already at 0x2000000c8: 
     assert_eq!(document["servers"][2]["lag"], 2);
     assert_eq!(document["servers"][2]["dataBytes"], 1536);
     assert_eq!(document["problems"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn conditions_of_a_server_are_reported_with_srvr_alone() {
+    let mut seen = three().map(only_srvr);
+    let lines = "Mode: follower\nNot ready: a: b\nProblem: \u{1b}c\nWarning: d\n";
+    seen[0].served.as_mut().unwrap().conditions = super::answer::conditions(lines);
+    assert_eq!(
+        check(&seen, &["zk1:2181: a: b", "zk1:2181: c"]).warnings,
+        ["zk1:2181: d"]
+    );
+    seen[0].served.as_mut().unwrap().conditions.drain(..2);
+    let report = Report::new(list(), seen.to_vec(), None);
+    assert!(report.is_healthy() && report.text().ends_with("no problems, but warnings\n"));
+}
+
+#[test]
+fn trees_that_differ_since_the_last_digest_in_hash_are_found() {
+    let with_digests = |digests: [i64; 3]| {
+        let mut seen = three();
+        for (one, digest) in seen.iter_mut().zip(digests) {
+            one.monitored.as_mut().unwrap().tree = Some((Zxid(EPOCH + 200), digest));
+        }
+        seen
+    };
+    let follower = "the trees of zk2:2181 and zk1:2181 differ after 0x2000000c8: stop the second";
+    check(&with_digests([1, 1, 1]), &[]);
+    check(&with_digests([2, 1, 1]), &[follower]);
+    check(
+        &with_digests([1, 2, 1]),
+        &["the tree of zk2:2181 differs after 0x2000000c8 from those of all others"],
+    );
+    let mut seen = three().map(only_srvr);
+    seen[2].served.as_mut().unwrap().nodes = Some(6);
+    check(&seen, &[]);
+    seen[0].served.as_mut().unwrap().nodes = Some(4);
+    check(&seen, &[follower]);
+}
+
+#[test]
+fn full_disk_hanging_words_and_a_replaced_leader_are_problems() {
+    let mut seen = three();
+    seen[0].served.as_mut().unwrap().zxid = Zxid(2 * EPOCH + 1);
+    seen[1].monitored.as_mut().unwrap().is_disk_full = true;
+    seen[2].monitored = Err(Refusal::Silent("no answer in time".to_owned()));
+    check(
+        &seen,
+        &[
+            "zk1:2181 follows a later leader",
+            "zk2:2181: the disk is nearly full",
+            "zk3:2181 answered srvr, but",
+        ],
+    );
+}
+
+#[test]
+fn selection_of_servers_with_the_defaults_of_java_needs_no_list() {
+    let problems = |seen: &[Seen]| judge_selection(&QuorumConfig::default(), seen, None).problems;
+    let mut seen = three().map(only_srvr);
+    assert_eq!(problems(&seen), [""; 0]);
+    assert_eq!(problems(&seen[..1]), [""; 0]);
+    for (mode, counter) in [
+        (Mode::Leader, 200),
+        (Mode::ReadOnly, 200),
+        (Mode::Standalone, 200),
+        (Mode::Follower, 9),
+    ] {
+        seen[0] = only_srvr(serving(1, mode, counter));
+        assert_eq!(problems(&seen).len(), 1, "{mode:?}");
+    }
+}
+
+#[test]
+fn wildcard_in_the_own_line_of_each_server_is_no_difference() {
+    let mut seen = three();
+    for (index, one) in seen.iter_mut().enumerate() {
+        let members = &mut one.configured.as_mut().unwrap().list.members;
+        members.values_mut().nth(index).unwrap().addresses[0].host = "0.0.0.0".to_owned();
+    }
+    check(&seen, &[]);
 }

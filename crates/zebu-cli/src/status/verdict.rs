@@ -1,19 +1,26 @@
 //! Diagnoses problems in an ensemble, and suggests solutions.
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-use super::answer::{Mode, Refusal, Served, Zxid, clean};
+use super::answer::{Level, Mode, Refusal, Served, Zxid, clean};
 use super::ask::Seen;
+use super::trees;
 use crate::shell::client::Server;
+
+const READS_ONLY: &str =
+    "has no leader and serves reads only: start a quorum of the servers, and check their connections";
 
 /// The result of checking an ensemble.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Verdict {
     /// The problems, each with a suggested solution. Empty if the ensemble is healthy.
     pub(crate) problems: Vec<String>,
+    /// Conditions under which a server still works, each with a suggested solution.
+    pub(crate) warnings: Vec<String>,
     /// Other facts that the user should know.
     pub(crate) notes: Vec<String>,
     /// Whether some servers in the server list were not queried.
@@ -129,7 +136,10 @@ pub(crate) fn judge_selection(list: &QuorumConfig, seen: &[Seen], target: Option
 }
 
 fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
-    if list.members.is_empty() {
+    let is_ensemble = leaders(seen).next().is_some() || seen.iter().any(follows);
+    if list.members.is_empty() && verdict.has_selection && is_ensemble {
+        verdict.selection_without_list(seen, target);
+    } else if list.members.is_empty() {
         verdict.without_list(seen);
     } else {
         verdict.leaders(list, seen);
@@ -139,7 +149,8 @@ fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: 
             verdict.synchronization(list, seen, leader, target.unwrap_or(served.zxid));
         }
     }
-    verdict.trees(seen);
+    trees::judge(seen, &mut verdict);
+    verdict.conditions(seen);
     verdict.words(seen);
     verdict
 }
@@ -170,6 +181,7 @@ impl Verdict {
             match &one.served {
                 Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
                 Ok(served) if served.mode == Mode::Standalone => {}
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
                 Ok(_) => self.problem(format!(
                     "{} does not report which servers belong to its ensemble: write \
                      4lw.commands.whitelist=srvr,mntr,conf,hash into its zoo.cfg, or let clients read /zookeeper/config",
@@ -185,6 +197,33 @@ impl Verdict {
                 first.server, last.server
             ));
         }
+    }
+
+    /// Checks the servers that the user selected, if none of them answers `conf`. This is Java ZooKeeper's default.
+    fn selection_without_list(&mut self, seen: &[Seen], target: Option<Zxid>) {
+        let text = "no server reports which servers belong to its ensemble: only the named ones were checked";
+        self.unasked(text.to_owned(), true);
+        for one in seen {
+            match one.served.as_ref().map(|served| served.mode) {
+                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Ok(Mode::ReadOnly) => self.problem(format!("{} {READS_ONLY}", one.server)),
+                Ok(Mode::Standalone) => self.standalone(one),
+                Ok(Mode::Leader | Mode::Follower | Mode::Observer) => {}
+            }
+        }
+        let list = QuorumConfig::default();
+        self.leaders(&list, seen);
+        if let Some((leader, served)) = leader(seen) {
+            self.synchronization(&list, seen, leader, target.unwrap_or(served.zxid));
+        }
+    }
+
+    fn standalone(&mut self, one: &Seen) {
+        self.problem(format!(
+            "{} runs standalone: if it belongs to the ensemble, add the server.N lines of all members to its zoo.cfg and \
+             restart it",
+            one.server
+        ));
     }
 
     fn leaders(&mut self, list: &QuorumConfig, seen: &[Seen]) {
@@ -205,7 +244,7 @@ impl Verdict {
             .filter(|index| is_nameless(&seen[*index]) && member_of(list, seen, *index).is_none())
             .map(|index| &seen[index]);
         let nameless: Vec<&Seen> = nameless.collect();
-        if sids.len() + nameless.len() < list.members.len() {
+        if list.members.is_empty() || sids.len() + nameless.len() < list.members.len() {
             match seen.iter().find(|one| follows(one)) {
                 Some(one) => self.note(format!("{} follows a leader that was not queried", one.server)),
                 None => self.problem(
@@ -289,7 +328,7 @@ impl Verdict {
                     seen[index].server
                 )),
                 Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!(
-                    "{}, server.{sid}, has no leader and serves reads only",
+                    "{}, server.{sid}, {READS_ONLY}",
                     seen[index].server
                 )),
                 Ok(_) => {}
@@ -298,6 +337,8 @@ impl Verdict {
         }
         for (one, _) in seen.iter().zip(&sids).filter(|(_, sid)| sid.is_none()) {
             match &one.served {
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
+                Ok(served) if served.mode == Mode::Standalone && is_nameless(one) && missing > 0 => self.standalone(one),
                 Ok(_) if is_nameless(one) && missing > 0 => {}
                 Ok(_) => self.note(format!(
                     "{} is not in the list of servers: it was removed, is about to join, or belongs to another ensemble",
@@ -318,7 +359,7 @@ impl Verdict {
         for (other, theirs) in known {
             // Compare the lists by their members rather than their versions. A version number is meaningful only if the
             // ensemble uses dynamic reconfiguration.
-            if !list.has_same_servers(theirs) {
+            if !completed(list, theirs).has_same_servers(&completed(theirs, list)) {
                 self.problem(format!(
                     "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \
                      them has lost contact with the others, or their zoo.cfg files differ",
@@ -332,6 +373,12 @@ impl Verdict {
         for (index, one) in seen.iter().enumerate() {
             let Ok(served) = &one.served else { continue };
             let is_other = member_of(list, seen, index).is_none() && !is_nameless(one);
+            if follows(one) && !is_other && served.zxid.epoch() > target.epoch() {
+                self.problem(format!(
+                    "{} follows a later leader than {}: ask again; if this persists, they belong to different ensembles",
+                    one.server, leader.server
+                ));
+            }
             if served.zxid >= target || is_other {
                 continue;
             }
@@ -366,40 +413,19 @@ impl Verdict {
         }
     }
 
-    /// Checks that the servers' tree digests match for the same transaction.
-    fn trees(&mut self, seen: &[Seen]) {
-        let base = leader(seen).map(|(one, _)| one).or(seen.first());
-        let Some(base) = base else { return };
+    /// Reports what the servers say is wrong with themselves.
+    fn conditions(&mut self, seen: &[Seen]) {
         for one in seen {
-            if let Some((zxid, false)) = compared(base, one) {
-                self.problem(format!(
-                    "the trees of {} and {} differ after {zxid}: stop the second, move its version-2 folder away, and start it \
-                     again: it then copies the tree of the leader",
-                    base.server, one.server
-                ));
-            }
-            if let Some(count @ 1..) = one
-                .monitored
-                .as_ref()
-                .ok()
-                .and_then(|monitored| monitored.digest_mismatches)
-            {
-                let is_zebu = one
-                    .served
-                    .as_ref()
-                    .is_ok_and(|served| served.version.starts_with("zebu"));
-                if is_zebu {
-                    self.problem(format!(
-                        "the tree of {} does not have the digests that its transactions predict ({count} mismatches): its log \
-                         says since when; stop it, move its version-2 folders away, and start it again: it then copies the \
-                         tree of the leader",
-                        one.server
-                    ));
-                    continue;
+            for condition in one.served.iter().flat_map(|served| &served.conditions) {
+                let text = format!("{}: {}", one.server, condition.text);
+                match condition.level {
+                    Level::NotReady | Level::Problem => self.problem(text),
+                    Level::Warning => self.warnings.push(text),
                 }
-                self.note(format!(
-                    "{} has counted {count} digest mismatches since its start; Java servers count some while they load data or \
-                     join a Java leader; the number must not grow later",
+            }
+            if one.monitored.as_ref().is_ok_and(|monitored| monitored.is_disk_full) && !reports(one, "disk") {
+                self.problem(format!(
+                    "{}: the disk is nearly full; delete other files, run zebu purge, or enlarge the volume",
                     one.server
                 ));
             }
@@ -408,6 +434,21 @@ impl Verdict {
 
     fn words(&mut self, seen: &[Seen]) {
         for one in seen.iter().filter(|one| one.served.is_ok()) {
+            // These two words read the data directory, so they hang with its disk.
+            let mut refusals = one
+                .monitored
+                .as_ref()
+                .err()
+                .into_iter()
+                .chain(one.configured.as_ref().err());
+            if refusals.any(|refusal| matches!(refusal, Refusal::Silent(_) | Refusal::NotServing)) {
+                self.problem(format!(
+                    "{} answered srvr, but then stopped answering or serving: ask again; if this persists, check its disk and \
+                     its log",
+                    one.server
+                ));
+                continue;
+            }
             let words = [
                 ("mntr", one.monitored.as_ref().err()),
                 ("conf", one.configured.as_ref().err()),
@@ -437,14 +478,28 @@ const fn is_nameless(one: &Seen) -> bool {
     one.configured.is_err()
 }
 
-/// Returns the last transaction for which both servers have a tree digest, and whether these digests are equal.
-pub(crate) fn compared(one: &Seen, other: &Seen) -> Option<(Zxid, bool)> {
-    let (ours, theirs) = (one.digests.as_ref().ok()?, other.digests.as_ref().ok()?);
-    let both = ours
-        .iter()
-        .rev()
-        .find_map(|(zxid, digest)| Some((zxid, digest, theirs.get(zxid)?)));
-    both.map(|(zxid, ours, theirs)| (Zxid(*zxid), ours == theirs))
+/// Returns whether a condition that the server reports contains these words.
+pub(super) fn reports(one: &Seen, words: &str) -> bool {
+    let mut conditions = one.served.iter().flat_map(|served| &served.conditions);
+    conditions.any(|condition| condition.text.contains(words))
+}
+
+/// Returns `list` with what it leaves open taken from `other`. In containers, each server's own line usually has the
+/// host `0.0.0.0`, and sometimes only that line has a client port.
+fn completed(list: &QuorumConfig, other: &QuorumConfig) -> QuorumConfig {
+    let mut list = list.clone();
+    for (sid, member) in &mut list.members {
+        let Some(theirs) = other.members.get(sid) else { continue };
+        for (address, theirs) in member.addresses.iter_mut().zip(&theirs.addresses) {
+            if address.host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified()) {
+                address.host.clone_from(&theirs.host);
+            }
+        }
+        if member.client.is_none() {
+            member.client.clone_from(&theirs.client);
+        }
+    }
+    list
 }
 
 fn advice(refusal: &Refusal) -> String {

@@ -1,12 +1,14 @@
 //! Tests `zebu doctor` against a running server, and against a stopped server's files.
 
 use std::fs;
+use std::io::Write as _;
+use std::net::{TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::serving::{Serving, serve};
+use crate::serving::{Serving, log_with, serve};
 
 fn doctor(arguments: &[&str], directory: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
@@ -61,4 +63,70 @@ fn files_of_a_server_are_examined_and_left_as_they_are() {
     assert_eq!(doctor(&["missing.cfg"], dir.path()).status.code(), Some(1));
     assert_eq!(doctor(&["zk:port"], dir.path()).status.code(), Some(2));
     assert_eq!(doctor(&[], dir.path()).status.code(), Some(2));
+}
+
+#[test]
+fn strict_examination_fails_if_no_server_answers() {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let text = format!("dataDir=./data\nclientPort={}\n", address.port());
+    fs::write(dir.path().join("zoo.cfg"), text).unwrap();
+    let output = doctor(&["--json", "--strict", "--timeout=50", "zoo.cfg"], dir.path());
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let warnings = facts(&output, |finding| finding["severity"] == "warning");
+    assert!(
+        warnings.contains(&format!("no server answers at {address}")),
+        "{warnings:?}"
+    );
+}
+
+#[test]
+fn console_that_shows_nodes_to_other_machines_is_named_unless_it_was_chosen() {
+    let dir = tempfile::tempdir().unwrap();
+    for (line, count) in [("", 1), ("console.nodes=all", 0), ("admin.serverAddress=127.0.0.1", 0)] {
+        fs::write(
+            dir.path().join("zoo.cfg"),
+            format!("dataDir=./data\nclientPort=0\n{line}\n"),
+        )
+        .unwrap();
+        let found = facts(&doctor(&["--json", "zoo.cfg"], dir.path()), |_| true);
+        let named = found.iter().filter(|fact| fact.contains("console.nodes"));
+        assert_eq!(named.count(), count, "{line}: {found:?}");
+    }
+}
+
+#[test]
+fn all_commands_report_a_full_disk_with_srvr_alone() {
+    let mut command = serve();
+    command.args(["-D", "4lw.commands.whitelist=srvr", "-D", "diskReserveInKb=2147483647"]);
+    let server = Serving::start(command);
+    for (words, code) in [(&["doctor"][..], 1), (&["status"], 1), (&["health", "ready"], 0)] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
+        let output = command
+            .args(words)
+            .args(["--timeout=30000", &server.address()])
+            .output()
+            .unwrap();
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stdout).contains("zebu purge"),
+            "{output:?}"
+        );
+    }
+}
+
+#[test]
+fn log_names_a_client_that_has_seen_a_higher_zxid() {
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let mut command = serve();
+    command.stderr(log.reopen().unwrap());
+    let server = Serving::start(command);
+    // A handshake: its length, the last zxid seen, and the length of its password.
+    let mut handshake = [0; 48];
+    (handshake[3], handshake[15], handshake[31]) = (44, 0xb3, 16);
+    let mut socket = TcpStream::connect(server.address()).unwrap();
+    socket.write_all(&handshake).unwrap();
+    let text = log_with(log.path(), "restart the client", 1);
+    assert!(text.contains("client_zxid=0xb3"), "{text}");
 }
