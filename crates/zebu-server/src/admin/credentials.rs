@@ -127,7 +127,12 @@ mod tests {
             (&["10.0.0.1,"], None),
             (&[], None),
         ] {
-            let headers = fields.iter().map(|field| (FORWARDED_FOR, field.parse().unwrap()));
+            let headers = fields.iter().map(|field| {
+                (
+                    FORWARDED_FOR,
+                    header::HeaderValue::from_bytes(field.as_bytes()).unwrap(),
+                )
+            });
             assert_eq!(forwarded_for(&headers.collect()), expected, "{fields:?}");
         }
     }

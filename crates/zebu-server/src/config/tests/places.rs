@@ -228,7 +228,7 @@ fn jvm_options_are_reported_and_ignored() {
          it is a property of the JVM or of a Java library",
             "-D: \"strange\" is unknown and was ignored",
             "-D: a value without a key was ignored",
-            "SERVER_JVMFLAGS: \"zookeeper.log.file\" has no effect: it is a setting of Java's logging",
+            "SERVER_JVMFLAGS: \"zookeeper.log.file\" has no effect: it is a setting of Java's logging; zebu has log.level, log.format and auditlog.file",
         ]
     );
 }

@@ -327,7 +327,7 @@ const CHANGES: &[(&str, Change)] = &[
     ("admin.snapshot.enabled=false", |c| c.admin.snapshot_enabled = false),
     ("admin.restore.enabled=false", |c| c.admin.restore_enabled = false),
     ("console.nodes=local", |c| {
-        c.admin.console_nodes = Some(crate::config::ConsoleNodes::Local)
+        c.admin.console_nodes = Some(ConsoleNodes::Local)
     }),
 ];
 
