@@ -120,10 +120,7 @@ impl Server {
             "data directory loaded"
         );
         if !recovered.trustworthy && config.is_distributed() {
-            tracing::warn!(
-                marker = %store.new_database_marker().display(),
-                "the data directory is empty or only partly refilled, and db.autocreate is false: this server does not vote until a leader has sent its data; to begin a new ensemble, create the marker file on its servers and start them again"
-            );
+            recovery::log_missing_data(&store, &recovered);
         }
         let mut replica = Replica::new(tree);
         let now = clock.now();

@@ -112,7 +112,7 @@ function tell(state) {
   let text = "";
   if (lost !== null) text = `No answer from this server since ${timeOfDay(lost)}. The page shows the last known state, and asks again every second.`;
   else if (state && !state.server.isServing) text = "This server does not serve clients now. What it shows may be out of date.";
-  else if (state?.warning) text = `${state.warning[0].toUpperCase()}${state.warning.slice(1)}.`;
+  if (lost === null && state?.warning) text = `${text} ${state.warning[0].toUpperCase()}${state.warning.slice(1)}.`.trim();
   if (text !== "" && text !== notice.textContent) setText(spoken, text);
   setText(notice, text);
   setAttribute(notice, "hidden", text === "");
