@@ -34,7 +34,7 @@ const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit for the members of an ensemble to stop.
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
 /// Digest of `super:secret`.
-const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
+pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 /// `zoo.cfg` lines used for both zebu and Java ZooKeeper.
 const LINES: [&str; 4] = [
@@ -296,7 +296,12 @@ fn ask(address: SocketAddr, line: &str, authorization: &str, content: &str) -> R
 }
 
 /// Sends an HTTP request and returns the response's head and body.
-fn exchange(address: SocketAddr, line: &str, authorization: &str, content: &[u8]) -> Result<(String, Vec<u8>)> {
+pub(crate) fn exchange(
+    address: SocketAddr,
+    line: &str,
+    authorization: &str,
+    content: &[u8],
+) -> Result<(String, Vec<u8>)> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
     // Use HTTP/1.0 for GET to avoid chunked responses. Use HTTP/1.1 for PUT and DELETE, because Jetty returns a

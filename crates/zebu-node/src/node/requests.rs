@@ -15,6 +15,7 @@ use super::deciding::Deciding;
 use super::local::makes_ephemeral;
 use super::reconfig::Change;
 use super::refusal::Refusal;
+use super::restore::disturbs_restore;
 use super::{Common, Duty, LearnerKey, Node, Now, Owner};
 use crate::connection::{ConnId, Connection};
 use crate::output::Rope;
@@ -250,6 +251,9 @@ impl<C: Connection> Node<C> {
             Some(Refusal::Disconnect) => return PendingKind::CutOff,
             None => {}
         }
+        if self.waits_for_restore(replica.tree()) && disturbs_restore(op, request.body) {
+            return PendingKind::Refused(ErrorCode::NotReadOnly);
+        }
         let is_local = self.common.clients.local.handle(request.session).is_some();
         if is_local && let Some(judged) = self.judge_locally(op, request, now) {
             return judged;
@@ -258,9 +262,6 @@ impl<C: Connection> Node<C> {
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
             Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester.conn, request),
-            Duty::Deciding(deciding) if deciding.is_restoring && op != OpCode::CloseSession => {
-                PendingKind::Refused(ErrorCode::NotReadOnly)
-            }
             Duty::Deciding(deciding) => deciding.write(common, replica, requester, op, request, now),
             Duty::Learning(learning) => learning.write(op, request),
         }
@@ -455,6 +456,7 @@ impl Deciding {
         request: &SessionRequest<'_>,
         now: Now,
     ) -> Result<(), ErrorCode> {
+        let is_partly_restored = self.is_partly_restored(common);
         let Some(leading) = &mut self.leading else {
             return Err(ErrorCode::Unimplemented);
         };
@@ -484,7 +486,9 @@ impl Deciding {
             _ if common.refusal(replica.tree(), op, request.body) == Some(Refusal::Error) => {
                 return Err(ErrorCode::NotReadOnly);
             }
-            _ if self.is_restoring => return Err(ErrorCode::NotReadOnly),
+            _ if is_partly_restored && disturbs_restore(op, request.body) => {
+                return Err(ErrorCode::NotReadOnly);
+            }
             _ => {
                 let asked_by = Owner::Learner(learner);
                 if is_live && *leading.owners.entry(session).or_insert(asked_by) != asked_by {

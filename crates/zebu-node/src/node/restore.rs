@@ -10,10 +10,11 @@
 use alloc::vec::Vec;
 
 use zebu_proto::txn::Txn;
-use zebu_proto::{SessionId, Xid, Zxid};
-use zebu_tree::UnfinishedRestore;
+use zebu_proto::{OpCode, SessionId, Xid, Zxid};
+use zebu_tree::{RESTORE_MARKER, Tree, UnfinishedRestore};
 
 use super::deciding::Deciding;
+use super::refusal::only_deletes;
 use super::{Common, Duty, Node, Now};
 use crate::connection::Connection;
 use crate::read::Replica;
@@ -62,6 +63,22 @@ impl<C: Connection> Node<C> {
             }
         }
         Some(common.history.last_prepared)
+    }
+
+    /// Returns whether this server refuses the writes of its own clients because of a restore.
+    ///
+    /// A learner does so after an interruption, which may last long, and which a Java leader ignores. It leaves a running
+    /// restore to the leader, so that no write is refused once the operator has been told that the restore is complete.
+    pub(super) fn waits_for_restore(&self, tree: &Tree) -> bool {
+        if let Duty::Deciding(deciding) = &self.duty {
+            return deciding.is_partly_restored(&self.common);
+        }
+        self.common.unfinished_restore.is_some_and(|restore| {
+            // The tree does not know of a new epoch before its first transaction.
+            let marker = tree.node(RESTORE_MARKER);
+            restore.is_interrupted
+                || marker.is_some_and(|marker| marker.stored_stat().mzxid < self.common.history.begun)
+        })
     }
 
     /// Returns the restore that the applied tree contains only a part of, if there is one.
@@ -114,4 +131,10 @@ impl Deciding {
             self.propose(&mut common.history, record, None);
         }
     }
+}
+
+/// Returns whether a write or sync must be refused while the tree is partly restored. Deletes pass: they release locks,
+/// and client libraries do not repeat them after a refusal.
+pub(super) fn disturbs_restore(op: OpCode, body: &[u8]) -> bool {
+    !matches!(op, OpCode::Sync | OpCode::CloseSession) && !only_deletes(op, body)
 }

@@ -9,8 +9,8 @@ use zebu_proto::{AclList, CreateMode, Epoch, ErrorCode, Id, OpCode, Value, Zxid}
 use zebu_tree::{RESTORE_MARKER, UnfinishedRestore};
 
 use super::bench::{Bench, Got, create, delete, events, frame, read, replies};
-use super::ensemble::{Members, begin_leading};
-use crate::{Node, RestoreStep};
+use super::ensemble::{Members, begin_leading, resume_request};
+use crate::{Connection as _, Node, RestoreStep};
 
 fn change(paths: &[&str]) -> RestoreStep {
     let create = |path: &&str| {
@@ -146,6 +146,24 @@ fn next_leader_refuses_writes_until_the_superuser_deletes_the_marker() {
         err(create(5, RESTORE_MARKER, CreateMode::Persistent)),
         ErrorCode::BadArguments.code()
     );
+}
+
+#[test]
+fn learner_refuses_writes_if_the_next_leader_ignores_the_marker() {
+    let mut members = Members::new(1, |_| {});
+    let session = members.client(0).session();
+    begin_and_mark(&mut members.leader);
+    members.settle();
+    let learner = &mut members.learners[0];
+    learner.node.end_role(&mut learner.outputs);
+    learner.node.begin_learning(&learner.replica, Epoch(2), learner.now);
+    let client = learner.conn();
+    learner.connect(&client, &resume_request(session));
+    learner
+        .node
+        .revalidated(session, true, learner.now, &mut learner.outputs);
+    let got = learner.run(&client, &[create(1, "/a", CreateMode::Persistent)]);
+    assert_eq!(replies(&got), [(1, ErrorCode::NotReadOnly.code())]);
 }
 
 #[test]

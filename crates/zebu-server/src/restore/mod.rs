@@ -345,7 +345,8 @@ impl<'a> Submitter<'a> {
     }
 }
 
-const INTERRUPTED: RestoreError = RestoreError::Interrupted("this server no longer leads");
+const INTERRUPTED: RestoreError =
+    RestoreError::Interrupted("this server no longer leads, or too few members have room on their disks");
 
 /// Returns the length of the data that a change writes.
 fn data_bytes(change: &Txn) -> usize {
