@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use zebu_proto::Secret;
 
-use crate::kerberos::{Initiator, InitiatorExchange};
+use crate::kerberos::{Initiator, InitiatorExchange, Principal};
 use crate::{KerberosSettings, LoginError, SaslError, Section, Service, digest_md5, random, scram};
 
 /// A client's identity, read from a section of the JAAS file.
@@ -69,7 +69,7 @@ impl ClientLogin {
         Self::from_section(service, section, &krb5_conf.into())
     }
 
-    /// Reads the client's identity from the first entry in a JAAS section. For password authentication, the `mechanism`
+    /// Reads the client's identity from the first usable entry in a JAAS section. For password authentication, the `mechanism`
     /// option selects the [`Mechanism`]; Java ZooKeeper ignores this option.
     ///
     /// With Kerberos, this logs in to the KDC, and blocks until the KDC replies or the login times out.
@@ -78,12 +78,9 @@ impl ClientLogin {
     ///
     /// If the entry names no user or has an unsupported login module, or if the login fails.
     pub fn from_section(service: Service, section: &Section, kerberos: &KerberosSettings) -> Result<Self, LoginError> {
-        let entry = section.first();
+        let entry = section.first_usable()?;
         if entry.is_kerberos() {
             return Ok(Self(Identity::Kerberos(Initiator::from_entry(entry, kerberos)?)));
-        }
-        if !entry.is_digest() {
-            return Err(entry.unsupported());
         }
         let user = entry.needed("username")?.reveal();
         let login = Self::with_password(service, user, entry.needed("password")?.clone());
@@ -140,6 +137,14 @@ impl ClientLogin {
             Identity::Password(user) => Exchange::Password(user.clone(), State::Start),
             Identity::Kerberos(initiator) => Exchange::Kerberos(initiator.exchange(principal)?),
         }))
+    }
+
+    /// Returns the client's Kerberos principal, or `None` if the client uses a password.
+    pub(crate) fn principal(&self) -> Option<Principal> {
+        match &self.0 {
+            Identity::Password(_) => None,
+            Identity::Kerberos(initiator) => Some(initiator.principal()),
+        }
     }
 
     /// Discards the cached Kerberos service tickets. Call this when a server rejects this client's authentication. The

@@ -18,6 +18,7 @@ mod digest_md5;
 mod error;
 mod jaas;
 mod kerberos;
+mod location;
 mod names;
 mod random;
 mod scram;
@@ -29,7 +30,7 @@ mod users;
 pub use client::{ClientExchange, ClientLogin, ClientStep, Mechanism};
 pub use error::{LoginError, SaslError};
 pub use jaas::{Entry, Flag, JaasError, JaasFile, Properties, Section};
-pub use kerberos::KerberosSettings;
+pub use kerberos::{KerberosSettings, MemberServices};
 pub use names::{NameRules, RuleError};
 pub use server::{ServerExchange, ServerLogin, Step};
 

@@ -54,7 +54,7 @@ impl ServerLogin {
     ///
     /// # Errors
     ///
-    /// If the section uses an unsupported login module, or if its keytab lacks the service's key.
+    /// If the section has neither users nor an entry for Kerberos, or if its keytab lacks the service's key.
     pub fn new(
         service: Service,
         section: &Section,
@@ -72,13 +72,14 @@ impl ServerLogin {
     ///
     /// # Errors
     ///
-    /// If the section uses an unsupported login module, or if its keytab lacks the service's key.
+    /// If the section has neither users nor an entry for Kerberos, or if its keytab lacks the service's key.
     pub fn from_section(
         service: Service,
         section: &Section,
         super_password: Option<Secret>,
         kerberos: &KerberosSettings,
     ) -> Result<Self, LoginError> {
+        section.first_usable()?;
         let mut users = None;
         let mut acceptor = None;
         for entry in section.entries() {
@@ -86,8 +87,9 @@ impl ServerLogin {
                 acceptor = Some(Arc::new(Acceptor::from_entry(entry, kerberos)?));
                 continue;
             }
+            // In Java, other modules only log the server itself in. They never check a client.
             if !entry.is_digest() {
-                return Err(entry.unsupported());
+                continue;
             }
             let users = users.get_or_insert_with(Users::default);
             for (option, value) in entry.options() {

@@ -65,6 +65,24 @@ fn user_with_the_right_password_is_authenticated() {
 }
 
 #[test]
+fn users_of_any_login_module_are_accepted() {
+    let text = r#"
+        Both { a.Other optional; org.apache.kafka.common.security.plain.PlainLoginModule required
+            username="ann" password="secret" user_ann="secret"; };
+        Nobody { a.Other required; };"#;
+    let file = JaasFile::parse(Path::new("jaas.conf"), text.as_bytes(), &|_| None).unwrap();
+    let [both, nobody] = ["Both", "Nobody"].map(|name| file.section(name).unwrap());
+    for service in [Service::Clients, Service::Servers] {
+        let server = ServerLogin::new(service, both, None, None).unwrap();
+        let login = ClientLogin::new(service, both, None).unwrap();
+        assert_eq!(run(&login, server.exchange()).as_deref(), Ok("ann"));
+        assert!(run(&client(service, "ann", "other"), server.exchange()).is_err());
+        let error = ServerLogin::new(service, nobody, None, None).unwrap_err();
+        assert!(error.to_string().contains("a.Other is not supported"), "{error}");
+    }
+}
+
+#[test]
 fn wrong_users_and_passwords_are_refused() {
     let server = server(Service::Clients);
     for mechanism in [Mechanism::DigestMd5, Mechanism::ScramSha256] {
@@ -174,20 +192,61 @@ const CHALLENGE: &[u8] = br#"realm="zk-sasl-md5",nonce="x",charset=utf-8,algorit
 
 static SERVER: LazyLock<ServerLogin> = LazyLock::new(|| server(Service::Clients));
 
+/// Runs a SCRAM exchange with the right password. `damage` receives the number and bytes of each message in transit.
+/// Returns the number of the message that its receiver refused, or `None` if the exchange succeeded.
+fn refused_scram_message(mut damage: impl FnMut(usize, &mut [u8])) -> Option<usize> {
+    let client = client(Service::Clients, "bob", "secret").with_mechanism(Mechanism::ScramSha256);
+    let (mut client, mut server) = (client.exchange("").unwrap(), SERVER.exchange());
+    let mut token = Vec::new();
+    for number in [0, 2] {
+        let Ok(ClientStep::Send(mut sent)) = client.step(&token) else {
+            return Some(number - 1);
+        };
+        damage(number, &mut sent);
+        token = match server.step(&sent) {
+            Ok(Step::Challenge(token)) => token,
+            Ok(Step::Done { reply, .. }) => reply.unwrap(),
+            Err(_) => return Some(number),
+        };
+        damage(number + 1, &mut token);
+    }
+    client.step(&token).is_err().then_some(3)
+}
+
+/// Each change leaves the message well-formed, so only the check that the row names can refuse the message.
+#[test]
+fn damaged_scram_messages_are_refused() {
+    assert_eq!(refused_scram_message(|_, _| {}), None);
+    for (check, damaged, after, refused) in [
+        ("the server compares the header with its signed copy", 0, "", 2),
+        ("the client compares its nonce", 0, ",r=", 1),
+        ("the client compares its nonce", 1, "r=", 1),
+        ("the server verifies the proof", 1, ",s=", 2),
+        ("the server verifies the proof", 2, ",p=", 2),
+        ("the client verifies the signature", 3, "v=", 3),
+    ] {
+        let outcome = refused_scram_message(|number, bytes| {
+            if number == damaged {
+                let at = str::from_utf8(bytes).unwrap().find(after).unwrap() + after.len();
+                bytes[at] = if bytes[at] == b'y' { b'n' } else { b'y' };
+            }
+        });
+        assert_eq!(outcome, Some(refused), "{check}");
+    }
+}
+
 proptest! {
+    #[test]
+    fn malformed_scram_messages_never_cause_a_panic(first in damaged(b"n,,n=bob,r=x"), last in damaged(b"c=biws,r=xy,p=AAAA")) {
+        let mut exchange = SERVER.exchange();
+        prop_assert!(exchange.step(&first).and_then(|_| exchange.step(&last)).is_err());
+    }
+
     #[test]
     fn damaged_response_is_refused(response in damaged(RESPONSE)) {
         let mut exchange = SERVER.exchange();
         exchange.step(b"").unwrap();
         prop_assert!(exchange.step(&response).is_err());
-    }
-
-    #[test]
-    fn damaged_scram_messages_are_refused(first in damaged(b"n,,n=bob,r=x"), last in damaged(b"c=biws,r=xy,p=AAAA")) {
-        let mut exchange = SERVER.exchange();
-        if exchange.step(&first).is_ok() {
-            prop_assert!(exchange.step(&last).is_err());
-        }
     }
 
     #[test]

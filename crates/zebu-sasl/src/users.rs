@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use zebu_proto::Secret;
 
 /// Prefix of JAAS options that define a user. The user name follows the prefix, and the option's value is the password.
-const PREFIX: &str = "user_";
+pub(crate) const PREFIX: &str = "user_";
 
 /// The users in a JAAS section.
 #[derive(Clone, Debug, Default)]

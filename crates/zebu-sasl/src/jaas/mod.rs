@@ -10,16 +10,15 @@
 //!
 //! Source: `sun.security.provider.ConfigFile` of the JDK. Every file that the JDK accepts has the same meaning here.
 
-mod text;
 mod tokens;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use zebu_proto::Secret;
+use zebu_proto::{Secret, text};
 
 use self::tokens::{Token, Tokens};
-use crate::LoginError;
+use crate::{LoginError, location, users};
 
 /// Login module for users and passwords listed in the JAAS file itself.
 const DIGEST_MODULE: &str = "org.apache.zookeeper.server.auth.DigestLoginModule";
@@ -87,8 +86,6 @@ enum Problem {
     Unreadable(std::io::Error),
     #[error("the file is too long for a JAAS file")]
     TooLong,
-    #[error("the text is neither UTF-8 nor UTF-16; save the file as UTF-8")]
-    Encoding,
     #[error("a semicolon is missing after {0}")]
     Semicolon(&'static str),
     #[error("expected {expected}, found {found}")]
@@ -118,6 +115,16 @@ type Found<T> = Result<T, (usize, Problem)>;
 pub type Properties<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 impl JaasFile {
+    /// Returns the file that a value of `java.security.auth.login.config` names: a path or a `file:` URL, which may
+    /// contain `${property}`. If a property is unknown, the path is not expanded, so that the error of [`Self::read`]
+    /// shows the property.
+    #[must_use]
+    pub fn locate(value: &str, properties: Properties<'_>) -> PathBuf {
+        // `-Dname==FILE` is Java's syntax for "read only this file".
+        let value = value.strip_prefix('=').unwrap_or(value);
+        location::path_of(expand("", value, properties).as_deref().unwrap_or(value))
+    }
+
     /// Reads a JAAS file.
     ///
     /// # Errors
@@ -150,7 +157,7 @@ impl JaasFile {
             line,
             problem,
         };
-        let text = text::decode(bytes).ok_or_else(|| error(None, Problem::Encoding))?;
+        let text = text::decode(bytes);
         let mut tokens = Tokens::new(&text);
         let sections =
             sections(path, &mut tokens, properties).map_err(|(line, problem)| match tokens.open_quote() {
@@ -190,7 +197,13 @@ impl Section {
         std::iter::once(&self.first).chain(&self.more)
     }
 
-    /// Returns the first entry, which is the only one that clients use.
+    /// Returns the first entry that has passwords or is for Kerberos.
+    pub(crate) fn first_usable(&self) -> Result<&Entry, LoginError> {
+        let usable = self.entries().find(|entry| entry.is_digest() || entry.is_kerberos());
+        usable.ok_or_else(|| self.first.unsupported())
+    }
+
+    /// Returns the first entry.
     #[must_use]
     pub const fn first(&self) -> &Entry {
         &self.first
@@ -210,10 +223,14 @@ impl Entry {
         self.flag
     }
 
-    /// Returns whether the entry contains users and passwords (`DigestLoginModule`).
+    /// Returns whether the entry contains users and passwords. Java ZooKeeper reads these options from any module, so
+    /// many files name Kafka's `PlainLoginModule` instead of `DigestLoginModule`.
     #[must_use]
     pub fn is_digest(&self) -> bool {
-        self.module == DIGEST_MODULE
+        let has_users = self
+            .options()
+            .any(|(name, _)| name == "username" || name.starts_with(users::PREFIX));
+        self.module == DIGEST_MODULE || (has_users && !self.is_kerberos())
     }
 
     /// Returns whether the entry is for Kerberos (`Krb5LoginModule`).
@@ -223,7 +240,7 @@ impl Entry {
     }
 
     /// Creates the error for a module that zebu does not support.
-    pub(crate) fn unsupported(&self) -> LoginError {
+    fn unsupported(&self) -> LoginError {
         LoginError::Module {
             place: self.place(),
             module: self.module.clone(),

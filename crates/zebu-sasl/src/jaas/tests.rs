@@ -59,8 +59,7 @@ fn files_are_read_as_editors_save_them() {
     ] {
         assert_eq!(option(&bytes, "user_bob"), "grün€");
     }
-    let error = parse(b"Server { a.B required x=\"\xfc\"; };").unwrap_err();
-    assert!(error.contains("save the file as UTF-8"), "{error}");
+    assert_eq!(option(b"// Latin-1\rServer { a.B required x=\"\xfc\"; };", "x"), "ü");
 }
 
 #[test]
@@ -119,4 +118,11 @@ fn errors_name_the_line() {
 fn passwords_are_not_printed() {
     let file = parse(FILE.as_bytes()).unwrap();
     assert!(!format!("{file:?}").contains("secret\""), "{file:?}");
+}
+
+#[test]
+fn properties_are_replaced_in_the_path() {
+    let locate = |value| JaasFile::locate(value, &|name| (name == "conf").then(|| "/etc/zk".to_owned()));
+    assert_eq!(locate("=file:${conf}${/}jaas.conf"), Path::new("/etc/zk/jaas.conf"));
+    assert_eq!(locate("${other}/jaas.conf"), Path::new("${other}/jaas.conf"));
 }

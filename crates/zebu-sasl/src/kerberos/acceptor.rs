@@ -55,7 +55,7 @@ impl Acceptor {
         let entries = acceptor.keytab.entries();
         if !entries
             .iter()
-            .any(|entry| entry.principal == acceptor.principal && entry.key.is_some())
+            .any(|entry| entry.is_of(&acceptor.principal) && entry.key.is_some())
         {
             return Err(KerberosError::no_key(&acceptor.principal, keytab, &entries));
         }
@@ -147,7 +147,7 @@ impl Acceptor {
         let encrypted = &ticket.encrypted;
         let part = entries
             .iter()
-            .filter(|entry| entry.principal == self.principal && entry.encryption == encrypted.encryption)
+            .filter(|entry| entry.is_of(&self.principal) && entry.encryption == encrypted.encryption)
             .find_map(|entry| entry.key.as_ref()?.decrypt(usage::TICKET, encrypted.bytes.as_bytes()));
         if let Some(part) = part {
             return Ok(message::decode(kind::TICKET_PART, &part)?);

@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{env, fs};
+use std::{env, fs, io};
+
+use zebu_proto::text;
 
 use super::bytes::read_file;
 use super::error::KerberosError;
@@ -47,6 +49,8 @@ pub(crate) struct Krb5Conf {
     /// Path to the configuration file, for error messages.
     path: PathBuf,
     default_realm: Option<String>,
+    default_keytab: Option<String>,
+    datagram_bytes_max: Option<usize>,
     clock_skew: Option<Duration>,
     /// Each realm's KDCs as `host` or `host:port`, in file order.
     kdcs: BTreeMap<String, Vec<String>>,
@@ -64,14 +68,29 @@ impl Krb5Conf {
     /// # Errors
     /// If the configuration file cannot be read or contains an invalid line.
     pub(crate) fn with(settings: &KerberosSettings) -> Result<Self, KerberosError> {
-        let mut config = Self::load(settings.file.as_deref())?;
+        Ok(Self::load(settings.file.as_deref())?.overridden_by(settings))
+    }
+
+    /// Like [`Self::with`], but treats a missing file as empty, as Java does. A service needs only its keytab, and a
+    /// client may find its KDC in DNS.
+    pub(super) fn for_login(settings: &KerberosSettings) -> Result<Self, KerberosError> {
+        match Self::with(settings) {
+            Err(KerberosError::File { path, error }) if error.kind() == io::ErrorKind::NotFound => {
+                tracing::warn!(file = %path.display(), "the Kerberos configuration does not exist; using the defaults");
+                Ok(Self::empty(&path).overridden_by(settings))
+            }
+            result => result,
+        }
+    }
+
+    fn overridden_by(mut self, settings: &KerberosSettings) -> Self {
         if settings.default_realm.is_some() {
-            config.default_realm.clone_from(&settings.default_realm);
+            self.default_realm.clone_from(&settings.default_realm);
         }
-        if let Some(realm) = config.default_realm.clone().filter(|_| !settings.kdcs.is_empty()) {
-            config.kdcs.insert(realm, settings.kdcs.clone());
+        if let Some(realm) = self.default_realm.clone().filter(|_| !settings.kdcs.is_empty()) {
+            self.kdcs.insert(realm, settings.kdcs.clone());
         }
-        Ok(config)
+        self
     }
 
     /// Reads the Kerberos configuration from `path` (Java's `java.security.krb5.conf`).
@@ -112,6 +131,8 @@ impl Krb5Conf {
         Self {
             path: path.to_owned(),
             default_realm: None,
+            default_keytab: None,
+            datagram_bytes_max: None,
             clock_skew: None,
             kdcs: BTreeMap::new(),
             looks_up_kdcs: None,
@@ -131,6 +152,16 @@ impl Krb5Conf {
         self.clock_skew.unwrap_or(CLOCK_SKEW)
     }
 
+    /// Returns `default_keytab_name`.
+    pub(super) fn default_keytab(&self) -> Option<&str> {
+        self.default_keytab.as_deref()
+    }
+
+    /// Returns the size of the largest request that is tried over UDP first (`udp_preference_limit`).
+    pub(super) const fn datagram_bytes_max(&self) -> Option<usize> {
+        self.datagram_bytes_max
+    }
+
     /// Returns the path to the configuration file.
     pub(super) fn path(&self) -> &Path {
         &self.path
@@ -147,10 +178,12 @@ impl Krb5Conf {
     }
 
     /// Returns the realm that `[domain_realm]` assigns to a host. An entry for the host itself takes precedence,
-    /// followed by the most specific matching domain.
+    /// followed by the most specific matching domain, with or without a leading dot.
     pub(super) fn realm_of_host(&self, host: &str) -> Option<&str> {
         let host = host.to_ascii_lowercase();
-        let domains = host.match_indices('.').map(|(dot, _)| &host[dot..]);
+        let domains = host
+            .match_indices('.')
+            .flat_map(|(dot, _)| [&host[dot..], &host[dot + 1..]]);
         std::iter::once(host.as_str())
             .chain(domains)
             .find_map(|name| self.domains.get(name))
@@ -159,7 +192,7 @@ impl Krb5Conf {
 
     fn read(&mut self, path: &Path, depth: usize) -> Result<(), KerberosError> {
         let bytes = read_file(path, MAX_BYTES)?;
-        self.read_text(path, &String::from_utf8_lossy(&bytes), depth)
+        self.read_text(path, &text::decode(&bytes), depth)
     }
 
     fn read_text(&mut self, path: &Path, text: &str, depth: usize) -> Result<(), KerberosError> {
@@ -167,82 +200,106 @@ impl Krb5Conf {
             path: path.to_owned(),
             problem: format!("line {}: {problem}", number + 1),
         };
-        // The parser's position in the file: the section name, then the names of the open `{` blocks, outermost first.
-        // For example, `["realms", "EXAMPLE.COM"]`.
-        let mut place: Vec<String> = Vec::new();
+        let mut position = Position::default();
         for (number, line) in text.lines().enumerate() {
-            let line = line.trim();
-            if line.is_empty() || line.starts_with(['#', ';']) {
-                continue;
-            }
-            if let Some((directive, argument)) = line.split_once(char::is_whitespace) {
-                let included = match directive {
-                    "include" => vec![PathBuf::from(argument.trim())],
-                    "includedir" => files_in(Path::new(argument.trim()))?,
-                    "module" => continue,
-                    _ => Vec::new(),
-                };
-                if matches!(directive, "include" | "includedir") {
-                    if depth >= MAX_DEPTH {
-                        return Err(invalid(number, "too many files that include each other"));
-                    }
-                    for file in included {
+            let line = without_comment(line).trim();
+            match line.split_once(char::is_whitespace) {
+                Some(("include" | "includedir", _)) if depth >= MAX_DEPTH => {
+                    return Err(invalid(number, "too many files that include each other"));
+                }
+                // A file that is copied into a container often includes directories that exist only on the host.
+                Some(("include" | "includedir", other)) if matches!(fs::exists(other.trim()), Ok(false)) => {
+                    tracing::warn!(file = %path.display(), line = number + 1, "skipped an include that does not exist");
+                }
+                Some(("include", file)) => self.read(Path::new(file.trim()), depth + 1)?,
+                Some(("includedir", folder)) => {
+                    for file in files_in(Path::new(folder.trim()))? {
                         self.read(&file, depth + 1)?;
                     }
-                    continue;
                 }
+                Some(("module", rest)) if !rest.trim_start().starts_with('=') => {}
+                _ => self
+                    .read_line(line, &mut position)
+                    .map_err(|problem| invalid(number, problem))?,
             }
-            if let Some(section) = line.strip_prefix('[') {
-                let (section, _) = section
-                    .split_once(']')
-                    .ok_or_else(|| invalid(number, "a section without ]"))?;
-                place = vec![section.trim().to_ascii_lowercase()];
-                continue;
-            }
-            // Ignore an asterisk after a closing brace or a name. In MIT Kerberos, it means that later files cannot
-            // override the value.
-            if line.trim_end_matches('*') == "}" {
-                if place.len() < 2 {
-                    return Err(invalid(number, "a } without {"));
-                }
-                place.pop();
-                continue;
-            }
-            let (name, value) = line
-                .split_once('=')
-                .ok_or_else(|| invalid(number, "neither a section nor NAME = VALUE"))?;
-            let name = name.trim().trim_end_matches('*').to_owned();
-            let value = value.trim();
-            if value == "{" {
-                if place.len() > MAX_DEPTH {
-                    return Err(invalid(number, "too many open braces"));
-                }
-                place.push(name);
-                continue;
-            }
-            let place: Vec<&str> = place.iter().map(String::as_str).collect();
-            self.set(&place, &name, value.trim_matches('"'))
-                .ok_or_else(|| invalid(number, "not a time in seconds"))?;
         }
         Ok(())
     }
 
-    /// Stores one setting. Returns `None` if the value is invalid. If a setting is repeated, the first value wins, as in
-    /// MIT Kerberos. The exception is `kdc`: each such line adds a KDC.
-    fn set(&mut self, place: &[&str], name: &str, value: &str) -> Option<()> {
+    /// Reads a section header, or any sequence of braces and a setting.
+    fn read_line(&mut self, mut line: &str, position: &mut Position) -> Result<(), &'static str> {
+        let Position { blocks, pending } = position;
+        if let Some(section) = line.strip_prefix('[') {
+            let (section, _) = section.split_once(']').ok_or("a section without ]")?;
+            *blocks = vec![section.trim().to_ascii_lowercase()];
+            return Ok(());
+        }
+        // Java and MIT's library ignore all text before the first section.
+        while !line.is_empty() && !blocks.is_empty() {
+            let block = pending.take();
+            if let Some(rest) = line.strip_prefix('{') {
+                if blocks.len() > MAX_DEPTH {
+                    return Err("too many open braces");
+                }
+                blocks.push(block.ok_or("a { without NAME =")?);
+                line = rest.trim_start();
+            } else if let Some(rest) = line.strip_prefix('}') {
+                if blocks.len() < 2 {
+                    return Err("a } without {");
+                }
+                blocks.pop();
+                // Ignore an asterisk after a closing brace or a name. In MIT Kerberos, it means that later files cannot
+                // override the value.
+                line = rest.trim_start_matches('*').trim_start();
+            } else {
+                let (name, value) = line.split_once('=').ok_or("neither a section nor NAME = VALUE")?;
+                let (name, value) = (name.trim().trim_end_matches('*'), value.trim());
+                // Two braces begin a template's placeholder, not a block.
+                if value.is_empty() || (value.starts_with('{') && !value.starts_with("{{")) {
+                    *pending = Some(name.to_owned());
+                    line = value;
+                    continue;
+                }
+                let closed = value.strip_suffix(" }").filter(|value| !value.contains('{'));
+                line = if closed.is_some() { "}" } else { "" };
+                let place: Vec<&str> = blocks.iter().map(String::as_str).collect();
+                self.set(&place, name, closed.unwrap_or(value).trim_matches(['"', '\'', ' ']));
+            }
+        }
+        Ok(())
+    }
+
+    /// Stores one setting. If a setting is repeated, the first value wins, as in MIT Kerberos. The exception is `kdc`:
+    /// each such line adds KDCs.
+    fn set(&mut self, place: &[&str], name: &str, value: &str) {
         match (place, name) {
             (["libdefaults"], "default_realm") => {
                 self.default_realm.get_or_insert_with(|| value.to_owned());
             }
             (["libdefaults"], "clockskew") => {
-                self.clock_skew.get_or_insert(seconds(value)?);
+                self.clock_skew = self.clock_skew.or(seconds(value));
+                if self.clock_skew.is_none() {
+                    tracing::warn!(file = %self.path.display(), ?value, "clockskew is not a time in seconds; using the default, as Java does");
+                }
+            }
+            (["libdefaults"], "default_keytab_name") => {
+                self.default_keytab.get_or_insert_with(|| value.to_owned());
+            }
+            (["libdefaults"], "udp_preference_limit") => {
+                self.datagram_bytes_max = self.datagram_bytes_max.or(value.parse().ok());
             }
             (["libdefaults"], "dns_lookup_kdc") => {
                 let off = ["false", "no", "n", "f", "0", "off", "nil"];
                 let is_off = off.iter().any(|word| value.eq_ignore_ascii_case(word));
                 self.looks_up_kdcs.get_or_insert(!is_off);
             }
-            (["realms", realm], "kdc") => self.kdcs.entry((*realm).to_owned()).or_default().push(value.to_owned()),
+            (["realms", realm], "kdc") => {
+                let kdcs = value.split([' ', '\t', ',', '"', '\'']).filter(|kdc| !kdc.is_empty());
+                self.kdcs
+                    .entry((*realm).to_owned())
+                    .or_default()
+                    .extend(kdcs.map(str::to_owned));
+            }
             (["domain_realm"], domain) => {
                 self.domains
                     .entry(domain.to_ascii_lowercase())
@@ -250,8 +307,24 @@ impl Krb5Conf {
             }
             _ => {}
         }
-        Some(())
     }
+}
+
+/// The parser's position in a file.
+#[derive(Default)]
+struct Position {
+    /// The section name, then the names of the open `{` blocks. For example, `["realms", "EXAMPLE.COM"]`.
+    blocks: Vec<String>,
+    /// The name in a preceding `NAME =`, whose `{` may be on the next line.
+    pending: Option<String>,
+}
+
+/// Removes a comment, which begins with `#` or `;` at the start of a word.
+fn without_comment(line: &str) -> &str {
+    let mut heads = line.match_indices(['#', ';']).map(|(at, _)| &line[..at]);
+    heads
+        .find(|head| head.is_empty() || head.ends_with(char::is_whitespace))
+        .unwrap_or(line)
 }
 
 /// Parses a duration such as `300`, `300s` or `5m`.
@@ -282,6 +355,7 @@ fn files_in(folder: &Path) -> Result<Vec<PathBuf>, KerberosError> {
     let mut files: Vec<PathBuf> = entries
         .filter_map(|entry| Some(entry.ok()?.path()))
         .filter(|path| path.file_name().and_then(|name| name.to_str()).is_some_and(is_meant))
+        .filter(|path| path.is_file())
         .collect();
     files.sort();
     Ok(files)
@@ -328,6 +402,36 @@ mod tests {
         assert_eq!(config.kdcs("HOME"), ["kdc1.example.com", "kdc2.example.com:750"]);
         assert_eq!(config.kdcs("OTHER"), ["[::1]:88"]);
         assert!(config.kdcs("home").is_empty());
+    }
+
+    #[test]
+    fn every_way_to_write_the_file_has_the_same_meaning() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let load = |bytes: &[u8]| {
+            fs::write(&file, bytes).unwrap();
+            Krb5Conf::load(Some(file.path())).unwrap()
+        };
+        let expected = load(TEXT.as_bytes());
+        for (usual, other) in [
+            ("\n# a comment", "\u{feff}Managed by the platform team"),
+            ("# a comment", "includedir /no/such/krb5.conf.d/"),
+            ("\n", "\r"),
+            ("\n", " # why\r\n"),
+            ("= {", "=\n\n{"),
+            ("= {\n", "=\n{"),
+            ("{\n        kdc = [::1]:88\n    }*", "{ kdc = [::1]:88 }"),
+            ("\n        kdc = kdc2", ", kdc2"),
+            ("= HOME", "= 'HOME'"),
+            (
+                "clockskew",
+                "clockskew = soon\nempty =\nunused = {{ value }}\nclockskew",
+            ),
+        ] {
+            assert!(TEXT.contains(usual));
+            assert_eq!(load(TEXT.replace(usual, other).as_bytes()), expected, "{other:?}");
+        }
+        let utf16: Vec<u8> = TEXT.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert_eq!(load(&utf16), expected);
     }
 
     #[test]
@@ -382,12 +486,7 @@ mod tests {
 
     #[test]
     fn invalid_line_is_named() {
-        for (text, line) in [
-            ("[libdefaults", 1),
-            ("[a]\nfoo", 2),
-            ("[a]\n}", 2),
-            ("[libdefaults]\nclockskew = soon", 2),
-        ] {
+        for (text, line) in [("[libdefaults", 1), ("[a]\nfoo", 2), ("[a]\n}", 2), ("[a]\n{", 2)] {
             let error = parse(text).unwrap_err().to_string();
             assert!(error.starts_with(&format!("krb5.conf: line {line}: ")), "{error}");
         }
@@ -408,6 +507,7 @@ mod tests {
         )
         .unwrap();
         fs::write(parts.join("realm"), "[libdefaults]\ndefault_realm = FIRST\n").unwrap();
+        fs::create_dir(parts.join("old")).unwrap();
         fs::write(parts.join("realm~"), "not a setting").unwrap();
         assert_eq!(Krb5Conf::load(Some(&main)).unwrap().default_realm(), Some("FIRST"));
 

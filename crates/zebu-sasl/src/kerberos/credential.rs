@@ -6,7 +6,7 @@ use der::asn1::{Any, GeneralizedTime, OctetString};
 use der::{Decode as _, Encode as _};
 
 use super::config::Krb5Conf;
-use super::error::{KerberosError, printable, seconds_between};
+use super::error::{KerberosError, USE_AES, printable, seconds_between};
 use super::kdc;
 use super::key::{EncryptionType, Key, usage};
 use super::keytab::Entry;
@@ -53,9 +53,9 @@ impl Credential {
     pub(super) fn log_in(config: &Krb5Conf, client: &Principal, entries: &[Entry]) -> Result<Self, KerberosError> {
         let mut own: Vec<&Entry> = entries
             .iter()
-            .filter(|entry| entry.principal == *client && entry.key.is_some())
+            .filter(|entry| entry.is_of(client) && entry.key.is_some())
             .collect();
-        own.sort_by_key(|entry| std::cmp::Reverse(entry.version));
+        own.sort_by_key(|entry| (entry.principal != *client, std::cmp::Reverse(entry.version)));
         let mut encryptions: Vec<i32> = own.iter().map(|entry| entry.encryption).collect();
         encryptions.sort_by_key(|number| EncryptionType::ALL.iter().position(|kind| kind.number() == *number));
         encryptions.dedup();
@@ -311,7 +311,7 @@ fn refusal(error: KrbError, client: &Principal, server: &Principal) -> KerberosE
     let cause = match error.code {
         6 => format!("{client} is unknown"),
         7 => format!("{server} is unknown"),
-        14 => "the KDC has no common encryption type with the keys in use".to_owned(),
+        14 => format!("the KDC has no common encryption type with the keys in use; {USE_AES}"),
         18 => format!("{client} is locked or has expired"),
         23 => format!("the key of {client} has expired"),
         24 | 31 => format!("the key of {client} does not match the KDC's: export the keytab again"),

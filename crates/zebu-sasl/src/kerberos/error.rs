@@ -9,6 +9,10 @@ use super::key::encryption_name;
 use super::keytab::Entry;
 use super::principal::Principal;
 
+/// Advice for principals that have only keys of broken ciphers, such as RC4 and DES.
+pub(super) const USE_AES: &str = "create AES keys with `kadmin ktadd -e aes256-cts:normal -k KEYTAB PRINCIPAL`, or in Active \
+                                  Directory with `ktpass /crypto AES256-SHA1` and msDS-SupportedEncryptionTypes";
+
 /// A Kerberos error: a file or message is invalid, or the KDC, service or client rejected the authentication.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum KerberosError {
@@ -66,7 +70,7 @@ pub(crate) enum KerberosError {
         service: Principal,
     },
     /// An encryption type that zebu does not support.
-    #[error("{} is not supported: only AES is; set the types that the KDC issues for this principal", encryption_name(*.0))]
+    #[error("{} is not supported: only AES is; {USE_AES}", encryption_name(*.0))]
     UnsupportedEncryption(i32),
     /// The client and server clocks are too far apart.
     #[error("clock skew: the clock of {client} is {}", ahead(*difference))]
@@ -178,16 +182,18 @@ impl KerberosError {
     }
 
     pub(super) fn no_key(principal: &Principal, keytab: &Path, entries: &[Entry]) -> Self {
+        let own = || entries.iter().filter(|entry| entry.is_of(principal));
+        let present = match own().next() {
+            Some(_) => {
+                let types = list(own().map(|entry| encryption_name(entry.encryption)));
+                format!("{principal} with {types}; only AES is supported: {USE_AES}")
+            }
+            None => list(entries.iter().map(|entry| entry.principal.to_string())),
+        };
         Self::NoKey {
             principal: principal.clone(),
             keytab: keytab.to_owned(),
-            present: list(entries.iter().map(|entry| {
-                if entry.principal == *principal {
-                    format!("{} with {}", entry.principal, encryption_name(entry.encryption))
-                } else {
-                    entry.principal.to_string()
-                }
-            })),
+            present,
         }
     }
 
@@ -199,7 +205,7 @@ impl KerberosError {
         entries: &[Entry],
     ) -> Self {
         let describe = |version, encryption| format!("key version {version} with {}", encryption_name(encryption));
-        let own = entries.iter().filter(|entry| entry.principal == *principal);
+        let own = entries.iter().filter(|entry| entry.is_of(principal));
         Self::NoFittingKey {
             principal: principal.clone(),
             needed: describe(

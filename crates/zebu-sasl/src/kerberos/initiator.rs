@@ -149,7 +149,7 @@ fn first_ticket(config: &Krb5Conf, source: &Source, keytab: Option<&Keytab>) -> 
             let entries = keytab.entries();
             if !entries
                 .iter()
-                .any(|entry| entry.principal == principal && entry.key.is_some())
+                .any(|entry| entry.is_of(&principal) && entry.key.is_some())
             {
                 return Err(KerberosError::no_key(&principal, path, &entries));
             }

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use super::config::Krb5Conf;
 use super::error::KerberosError;
-use super::message::{self, KrbError, kind};
+use super::message::{self, KdcRep, KrbError, kind};
 use super::srv;
 
 const PORT: u16 = 88;
 
 /// Largest request that is tried over UDP first. Most networks carry datagrams of this size without fragmentation.
-/// Larger requests are tried over TCP first.
+/// Larger requests are tried over TCP first. `udp_preference_limit` overrides this size.
 const MAX_DATAGRAM: usize = 1400;
 
 /// Maximum size of a KDC's reply. This is enough even for large tickets that list all of a user's groups.
@@ -26,6 +26,8 @@ const REPLY_TIME: Duration = Duration::from_secs(5);
 
 /// `KRB_ERR_RESPONSE_TOO_BIG`: retry over TCP.
 const TOO_BIG: i32 = 52;
+/// `KDC_ERR_SVC_UNAVAILABLE`: the KDC is starting, stopping or has lost its database.
+const UNAVAILABLE: i32 = 29;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Protocol {
@@ -38,7 +40,7 @@ enum Protocol {
 /// Host names are resolved by the operating system, which applies its own timeouts.
 pub(super) fn ask(config: &Krb5Conf, realm: &str, request: &[u8]) -> Result<Vec<u8>, KerberosError> {
     let kdcs = kdcs(config, realm)?;
-    let protocols = if request.len() <= MAX_DATAGRAM {
+    let protocols = if request.len() <= config.datagram_bytes_max().unwrap_or(MAX_DATAGRAM) {
         [Protocol::Udp, Protocol::Tcp]
     } else {
         [Protocol::Tcp, Protocol::Udp]
@@ -57,10 +59,7 @@ pub(super) fn ask(config: &Krb5Conf, realm: &str, request: &[u8]) -> Result<Vec<
                 Protocol::Udp => ask_by_udp(*address, request),
                 Protocol::Tcp => ask_by_tcp(*address, request),
             };
-            match reply {
-                Ok(reply) if protocol == Protocol::Udp && is_too_big(&reply) => {
-                    tried.push(format!("{address} by UDP (the reply needs TCP)"));
-                }
+            match reply.and_then(usable) {
                 Ok(reply) => return Ok(reply),
                 Err(error) => tried.push(
                     format!("{address} by {protocol:?} ({error})")
@@ -97,6 +96,8 @@ fn kdcs(config: &Krb5Conf, realm: &str) -> Result<Vec<String>, KerberosError> {
 
 /// Resolves a KDC address, given as `host`, `host:port` or `[address]:port`.
 fn resolve(kdc: &str) -> io::Result<Vec<SocketAddr>> {
+    // Heimdal's files may name a protocol. Both are tried anyway.
+    let kdc = kdc.trim_start_matches("tcp/").trim_start_matches("udp/");
     if kdc.contains('/') {
         return Err(io::Error::other("only UDP and TCP are supported"));
     }
@@ -161,8 +162,17 @@ fn explain(error: io::Error, limit: Duration) -> io::Error {
     }
 }
 
-fn is_too_big(reply: &[u8]) -> bool {
-    message::decode::<KrbError>(kind::ERROR, reply).is_ok_and(|error| error.code == TOO_BIG)
+/// Returns the reply, or an error if another KDC or protocol may do better.
+fn usable(reply: Vec<u8>) -> io::Result<Vec<u8>> {
+    let has_ticket = |kind| message::decode::<KdcRep>(kind, &reply).is_ok();
+    match message::decode::<KrbError>(kind::ERROR, &reply).map(|error| error.code) {
+        Ok(TOO_BIG) => Err(io::Error::other("the reply needs TCP")),
+        Ok(UNAVAILABLE) => Err(io::Error::other("the KDC reports that it is unavailable")),
+        Err(_) if !has_ticket(kind::AS_REP) && !has_ticket(kind::TGS_REP) => {
+            Err(io::Error::other("the reply is not a valid Kerberos message"))
+        }
+        Ok(_) | Err(_) => Ok(reply),
+    }
 }
 
 #[cfg(test)]

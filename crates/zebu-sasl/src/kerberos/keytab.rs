@@ -28,6 +28,20 @@ pub(crate) struct Entry {
     pub(crate) key: Option<Key>,
 }
 
+impl Entry {
+    /// Returns whether this is a key of `principal`. Like Java, ignores letter case: Active Directory does so too, and
+    /// its keytabs often spell a name differently than the JAAS file.
+    pub(crate) fn is_of(&self, principal: &Principal) -> bool {
+        let Principal { parts, realm } = &self.principal;
+        realm.eq_ignore_ascii_case(&principal.realm)
+            && parts.len() == principal.parts.len()
+            && parts
+                .iter()
+                .zip(&principal.parts)
+                .all(|(own, other)| own.eq_ignore_ascii_case(other))
+    }
+}
+
 /// Returns a keytab's entries in file order, skipping deleted ones.
 ///
 /// The file begins with `05 02`. Each entry consists of:
@@ -88,7 +102,16 @@ type Stamp = (Option<SystemTime>, u64, u64);
 #[derive(Debug)]
 pub(crate) struct Keytab {
     path: PathBuf,
-    state: Mutex<(Stamp, Arc<Vec<Entry>>)>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    /// The version of the file that `entries` comes from.
+    loaded: Stamp,
+    /// The last version that could not be read. Each version's error is logged only once.
+    failed: Option<Stamp>,
+    entries: Arc<Vec<Entry>>,
 }
 
 impl Keytab {
@@ -97,7 +120,11 @@ impl Keytab {
         let stamp = stamp(path)?;
         Ok(Self {
             path: path.to_owned(),
-            state: Mutex::new((stamp, Arc::new(load(path)?))),
+            state: Mutex::new(State {
+                loaded: stamp,
+                failed: None,
+                entries: Arc::new(load(path)?),
+            }),
         })
     }
 
@@ -106,23 +133,28 @@ impl Keytab {
     }
 
     /// Returns the current entries. Reloads the file if its modification time, size or inode has changed. Keeps the old
-    /// entries if the file cannot be read.
+    /// entries if the file cannot be read, and tries again in the next call: a new keytab often gets its owner and
+    /// permissions a moment after its contents.
     pub(crate) fn entries(&self) -> Arc<Vec<Entry>> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Ok(stamp) = stamp(&self.path) else {
-            return state.1.clone();
+            return state.entries.clone();
         };
-        if stamp != state.0 {
-            state.0 = stamp;
+        if stamp != state.loaded {
             match load(&self.path) {
                 Ok(entries) => {
                     tracing::info!(keytab = %self.path.display(), entries = entries.len(), "read the changed keytab");
-                    state.1 = Arc::new(entries);
+                    state.loaded = stamp;
+                    state.entries = Arc::new(entries);
                 }
-                Err(error) => tracing::error!(%error, "the changed keytab is invalid; the old keys stay in use"),
+                Err(error) => {
+                    if state.failed.replace(stamp) != Some(stamp) {
+                        tracing::error!(%error, "the changed keytab is invalid; the old keys stay in use");
+                    }
+                }
             }
         }
-        state.1.clone()
+        state.entries.clone()
     }
 }
 

@@ -10,6 +10,7 @@ mod kdc;
 mod key;
 mod keytab;
 mod login;
+mod members;
 mod message;
 mod principal;
 #[cfg(test)]
@@ -28,3 +29,5 @@ pub use config::KerberosSettings;
 pub(crate) use config::Krb5Conf;
 pub(crate) use error::KerberosError;
 pub(crate) use initiator::{Initiator, InitiatorExchange};
+pub use members::MemberServices;
+pub(crate) use principal::Principal;

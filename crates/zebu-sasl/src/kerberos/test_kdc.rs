@@ -218,7 +218,7 @@ impl TestKdc {
         message::encode(reply, message).unwrap()
     }
 
-    fn error(&self, code: i32, data: &[u8]) -> Vec<u8> {
+    pub(super) fn error(&self, code: i32, data: &[u8]) -> Vec<u8> {
         let error = KrbError {
             version: message::VERSION,
             kind: kind::ERROR.cast_signed(),

@@ -303,3 +303,78 @@ fn sections_of_the_jaas_file_log_in_and_accept() {
         "{error}"
     );
 }
+
+#[test]
+fn next_kdc_is_asked_if_one_is_unavailable_or_replies_with_garbage() {
+    let kdc = TestKdc::new(EncryptionType::Aes256Sha1);
+    let files = Files::of(&kdc);
+    let working = kdc.clone().start_for_files();
+    for reply in [kdc.error(29, &[]), b"no Kerberos".to_vec()] {
+        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+        let text = format!(
+            "[realms]\nHOME = {{ kdc = {} }}\n{working}",
+            socket.local_addr().unwrap()
+        );
+        let broken = std::thread::spawn(move || {
+            let (_, client) = socket.recv_from(&mut [0; 2048]).unwrap();
+            socket.send_to(&reply, client).unwrap();
+        });
+        let client = files.log_in(&Krb5Conf::parse("krb5.conf".as_ref(), &text).unwrap(), "bob");
+        assert_eq!(client.unwrap().principal(), principal("bob"));
+        broken.join().unwrap();
+    }
+}
+
+#[test]
+fn keytab_that_could_not_be_read_is_read_again() {
+    let kdc = TestKdc::new(EncryptionType::Aes256Sha1);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, kdc.keytab("bob")).unwrap();
+    let keytab = super::keytab::Keytab::open(file.path()).unwrap();
+    // Permissions do not bind root. Like `chmod`, the second write leaves time, size and inode as they are.
+    let all = keytab_file(&kdc.entries);
+    for (bytes, entries) in [(vec![0; all.len()], 1), (all, 3)] {
+        fs::write(&file, bytes).unwrap();
+        file.as_file().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert_eq!(keytab.entries().len(), entries);
+    }
+}
+
+#[test]
+fn service_finds_its_keys_wherever_java_does() {
+    let files = Files::of(&TestKdc::new(EncryptionType::Aes256Sha1));
+    let folder = files.folder.path();
+    let keytab = folder.join("server").display().to_string();
+    fs::write(
+        folder.join("krb5.conf"),
+        format!("[libdefaults]\ndefault_keytab_name = FILE:{keytab}"),
+    )
+    .unwrap();
+    for (option, host, config) in [
+        ("useKeyTab=true", "localhost", "krb5.conf"),
+        ("useKeyTab=true", "LOCALHOST", "krb5.conf"),
+        (&format!("keyTab='file://{keytab}'"), "localhost", "missing.conf"),
+    ] {
+        let module = "com.sun.security.auth.module.Krb5LoginModule required";
+        let text = format!("S {{ {module} {option} principal='zookeeper/{host}@HOME'; }};");
+        let jaas = JaasFile::parse(Path::new("jaas.conf"), text.as_bytes(), &|_| None).unwrap();
+        let login = ServerLogin::new(
+            Service::Clients,
+            jaas.section("S").unwrap(),
+            None,
+            Some(&folder.join(config)),
+        );
+        assert!(login.is_ok(), "{text}: {login:?}");
+    }
+}
+
+#[test]
+fn keytab_with_only_a_broken_cipher_is_refused_with_the_remedy() {
+    let mut kdc = TestKdc::new(EncryptionType::Aes128Sha1);
+    kdc.entries[2].encryption = 23;
+    let error = Files::of(&kdc).acceptor().unwrap_err().to_string();
+    assert!(
+        error.contains("only AES") && error.contains("ktadd -e aes256"),
+        "{error}"
+    );
+}
