@@ -62,21 +62,7 @@ pub(crate) fn kerberos_settings(kerberos: &Kerberos) -> KerberosSettings {
 
 /// Reads the JAAS file. Replaces each `${name}` in its options with the value of the system property `name`.
 pub(crate) fn read(sasl: &Sasl, path: &Path) -> Result<JaasFile, JaasError> {
-    JaasFile::read(path, &|name| {
-        let given = sasl.properties.get(name).map(|value| value.reveal().to_owned());
-        given.or_else(|| property_of_jvm(name))
-    })
-}
-
-/// Returns the value of a system property that every JVM defines.
-fn property_of_jvm(name: &str) -> Option<String> {
-    let path = match name {
-        "user.home" => std::env::home_dir(),
-        "user.dir" => std::env::current_dir().ok(),
-        "java.io.tmpdir" => Some("/tmp".into()),
-        _ => None,
-    };
-    path.map(|path| path.display().to_string())
+    JaasFile::read(path, &|name| sasl.property(name))
 }
 
 fn failed(error: impl std::fmt::Display) -> StartError {

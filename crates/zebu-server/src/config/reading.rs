@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, ToSocketAddrs};
 use std::path::Path;
 
+use zebu_sasl::JaasFile;
 use zebu_tls::{ClientAuth, TlsSettings};
 
 use super::draft::Draft;
@@ -14,7 +15,8 @@ use super::notice::{Notice, NoticeKind, Place};
 use super::sections::Listen;
 use super::server::Config;
 use super::settings::Settings;
-use super::system::{Property, SystemProperties};
+use super::system::{Property, SystemProperties, Unevaluated};
+use super::table::{self, PREFIX};
 use super::text::TextFile;
 
 impl Config {
@@ -51,6 +53,8 @@ pub(super) struct Reading {
     pub(super) draft: Draft,
     pub(super) settings: Settings,
     file: Option<TextFile>,
+    /// Errors from the files with JVM options.
+    errors: Vec<ConfigError>,
     /// Effective values, by key.
     pub(super) in_force: BTreeMap<String, String>,
 }
@@ -64,6 +68,8 @@ impl Reading {
         let file = path.map(|path| TextFile::read(path, &mut notices)).transpose()?;
         let pairs = file.as_ref().map(|file| file.pairs.as_slice());
         let settings = Settings::collect(&properties.list, path.zip(pairs), &mut notices);
+        let mut errors = properties.errors;
+        errors.extend(refusal(&properties.unevaluated, &settings, path));
         let base = if path.is_some() {
             Config::java_defaults()
         } else {
@@ -73,18 +79,25 @@ impl Reading {
         draft.config.admin.enabled = true;
         draft.config.file = path.map(Path::to_owned);
         let named = properties.list.into_iter().map(|it| (it.name, it.value.into()));
-        draft.config.sasl.properties = named.collect();
+        // Java turns each unknown key of `zoo.cfg` into a system property.
+        let unknown = pairs
+            .into_iter()
+            .flatten()
+            .filter(|pair| table::by_key(&pair.key).is_none());
+        let unknown = unknown.map(|pair| (format!("{PREFIX}{}", pair.key), pair.value.as_str().into()));
+        draft.config.sasl.properties = named.chain(unknown).collect();
         Ok(Self {
             draft,
             settings,
             file,
+            errors,
             in_force: BTreeMap::new(),
         })
     }
 
     /// Parses the values of all settings. Returns an error for each invalid value.
     pub(super) fn apply(&mut self) -> Vec<ConfigError> {
-        let mut errors = Vec::new();
+        let mut errors = std::mem::take(&mut self.errors);
         for (key, setting) in self.settings.in_order() {
             let Some(set) = setting.row.meaning.set() else { continue };
             match set.apply(&mut self.draft, setting) {
@@ -101,11 +114,26 @@ impl Reading {
         self.draft.finish(&self.settings, self.file.as_ref())?;
         self.draft.sort_notices();
         let sasl = &mut self.draft.config.sasl;
+        if let Some(setting) = self.settings.get("java.security.auth.login.config")
+            && sasl.jaas_file.is_some()
+        {
+            sasl.jaas_file = Some(JaasFile::locate(&setting.value, &|name| sasl.property(name)));
+        }
         if sasl.jaas_file.is_none() {
             sasl.properties.clear();
         }
         Ok(())
     }
+}
+
+/// Returns the error for the first protection that needs a shell, unless `zoo.cfg` (at `file`) or `-D` sets it as well.
+fn refusal(unevaluated: &[Unevaluated], settings: &Settings, file: Option<&Path>) -> Option<ConfigError> {
+    let is_overridden = |key: &str| match settings.place(key) {
+        Place::File { path, .. } => Some(path.as_path()) == file,
+        Place::Argument => true,
+        Place::Variable(_) | Place::Default => false,
+    };
+    unevaluated.iter().find_map(|part| part.refusal(is_overridden))
 }
 
 impl Draft {
@@ -140,7 +168,31 @@ impl Draft {
         self.finish_server_id(settings)?;
         self.finish_role(settings);
         self.finish_protection(settings)?;
+        self.finish_wildcards();
         self.check_ensemble(settings)
+    }
+
+    /// Makes `0.0.0.0` mean all IPv4 and IPv6 addresses, as in a JVM without `java.net.preferIPv4Stack`.
+    fn finish_wildcards(&mut self) {
+        let config = &mut self.config;
+        if config
+            .sasl
+            .property("java.net.preferIPv4Stack")
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+        {
+            return;
+        }
+        // Two listeners can share a port number only while one of them is limited to IPv4.
+        if config
+            .client
+            .zip(config.secure_client)
+            .is_some_and(|(plain, secure)| plain.port == secure.port && plain.port != 0)
+        {
+            return;
+        }
+        for listen in config.client.iter_mut().chain(&mut config.secure_client) {
+            listen.host.take_if(|host| *host == Ipv4Addr::UNSPECIFIED);
+        }
     }
 
     /// Sets the data directory and the log directory. The log directory defaults to the data directory.

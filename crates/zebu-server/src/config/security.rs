@@ -2,11 +2,15 @@
 //! contain.
 
 use std::collections::BTreeMap;
+use std::net::{IpAddr, ToSocketAddrs};
 use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use zebu_proto::Secret;
 use zebu_tls::{HostNames, Mismatch, TlsSettings};
+
+use super::reading::preferred;
+use super::system::SystemProperties;
 
 /// TLS on the client ports. The [`Config::secure_client`](super::Config::secure_client) port accepts only TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -96,6 +100,14 @@ pub struct Sasl {
     pub kerberos: Kerberos,
 }
 
+impl Sasl {
+    /// Returns the value of `${name}` in the JAAS file and in its path.
+    pub(crate) fn property(&self, name: &str) -> Option<String> {
+        let given = self.properties.get(name).map(|value| value.reveal().to_owned());
+        given.or_else(|| SystemProperties::of_every_jvm(name))
+    }
+}
+
 impl Default for Sasl {
     fn default() -> Self {
         Self {
@@ -152,6 +164,38 @@ impl Default for Kerberos {
     }
 }
 
+impl Kerberos {
+    /// Returns the host name that a principal usually contains for the machine with this address, short name or alias.
+    /// Blocks during the DNS lookups.
+    #[must_use]
+    pub fn canonical_host(host: &str) -> Option<String> {
+        canonical_name(host, &addresses_of, &name_in_dns)
+    }
+}
+
+/// Resolves a host name, then returns the reverse DNS name of its address. Returns `None` if there is no reverse name,
+/// or if it cannot be trusted because it does not resolve back to the same address.
+///
+/// Source: `QuorumServer.initializeWithAddressString`, `InetAddress.getCanonicalHostName`.
+fn canonical_name(
+    host: &str,
+    addresses_of: &dyn Fn(&str) -> Vec<IpAddr>,
+    name_of: &dyn Fn(IpAddr) -> Option<String>,
+) -> Option<String> {
+    let address = preferred(&addresses_of(host))?;
+    let name = name_of(address)?;
+    addresses_of(&name).contains(&address).then_some(name)
+}
+
+fn addresses_of(host: &str) -> Vec<IpAddr> {
+    let found = (host, 0).to_socket_addrs().into_iter().flatten();
+    found.map(|address| address.ip()).collect()
+}
+
+fn name_in_dns(address: IpAddr) -> Option<String> {
+    dns_lookup::lookup_addr(&address).ok()
+}
+
 /// SASL between servers (`quorum.auth.*`). The JAAS file and the Kerberos settings are in [`Sasl`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumSasl {
@@ -181,5 +225,27 @@ impl Default for QuorumSasl {
             server_section: "QuorumServer".to_owned(),
             service_principal: "zkquorum/localhost".to_owned(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn canonical_name_must_lead_back_to_the_address() {
+        let addresses = |host: &str| match host {
+            "zk1" | "node1.example.com" => vec!["fd00::1".parse().unwrap(), "10.0.0.1".parse().unwrap()],
+            "zk2" => vec!["10.0.0.2".parse().unwrap()],
+            _ => Vec::new(),
+        };
+        let name = |address: IpAddr| match address.to_string().as_str() {
+            "10.0.0.1" | "10.0.0.2" => Some("node1.example.com".to_owned()),
+            _ => None,
+        };
+        let canonical = |host| canonical_name(host, &addresses, &name);
+        assert_eq!(canonical("zk1").as_deref(), Some("node1.example.com"));
+        assert_eq!(canonical("zk2"), None);
+        assert_eq!(canonical("unknown"), None);
     }
 }

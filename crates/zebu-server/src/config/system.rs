@@ -1,11 +1,18 @@
 //! Reads Java system properties from `-D` arguments, from environment variables that hold JVM options, and from the
 //! shell scripts that set those variables.
 
-use std::path::{Path, PathBuf};
+mod logging;
+mod unevaluated;
 
+use std::path::Path;
+
+use zebu_proto::text::decode;
+
+pub(super) use self::unevaluated::Unevaluated;
+use super::error::ConfigError;
 use super::notice::{Notice, NoticeKind, Place};
-use super::shell::{Assigned, UNKNOWN, Variables};
-use super::text::{self, Text};
+use super::shell::{Assigned, Outlook, UNKNOWN, Variables};
+use super::text::read_bytes;
 
 /// Environment variables that hold JVM options, lowest priority first.
 ///
@@ -47,6 +54,9 @@ const SOURCED: &str = "ZEBU_ENV_SOURCED";
 /// Source: `zkEnv.sh`.
 const FILES: [&str; 3] = ["environment", "zookeeper-env.sh", "java.env"];
 
+/// Java ZooKeeper's main class. `zkServer.sh` passes it with `-D`, only so that monitoring tools find the process.
+const MAIN_CLASS: &str = "org.apache.zookeeper.server.quorum.QuorumPeerMain";
+
 /// `java` options that take their value as a separate argument.
 const OPTIONS_WITH_ARGUMENT: [&str; 10] = [
     "-cp",
@@ -72,8 +82,7 @@ const OPTIONS_WITH_ARGUMENT: [&str; 10] = [
 /// ```
 #[derive(Clone, Default)]
 pub struct SystemProperties {
-    /// Values of the environment variables listed in `VARIABLES`, `NO_AUTOCREATE`, `SOURCED` and `OTLP_ENDPOINT`. Unset
-    /// variables are omitted.
+    /// Values of the environment variables that the server reads. Unset variables are omitted.
     variables: Vec<(&'static str, String)>,
     /// Looks up environment variables that are not in `variables`. A script such as `java.env` can refer to any
     /// variable, so zebu cannot know all the names in advance.
@@ -87,6 +96,10 @@ pub struct SystemProperties {
 pub(super) struct Properties {
     pub(super) list: Vec<Property>,
     pub(super) notices: Vec<Notice>,
+    /// The parts of scripts that may set protection, but need a shell.
+    pub(super) unevaluated: Vec<Unevaluated>,
+    /// Errors from files with options that cannot be read.
+    pub(super) errors: Vec<ConfigError>,
 }
 
 /// A system property.
@@ -110,7 +123,7 @@ impl SystemProperties {
     /// Reads this process's environment; see [`SystemProperties::from_environment`].
     #[must_use]
     pub fn from_process_environment() -> Self {
-        let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
+        let variable = |name: &str| std::env::var_os(name).map(|value| decode(value.as_encoded_bytes()));
         Self {
             others: Some(variable),
             ..Self::from_environment(variable)
@@ -131,7 +144,9 @@ impl SystemProperties {
     /// `java.env` and Debian's `environment`. It skips the scripts if `ZEBU_ENV_SOURCED=1` indicates that a shell has
     /// already sourced them.
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
-        let variables = VARIABLES.into_iter().chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT]);
+        let variables = VARIABLES
+            .into_iter()
+            .chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT, logging::VARIABLE]);
         Self {
             variables: variables.filter_map(|name| Some((name, variable(name)?))).collect(),
             ..Self::default()
@@ -141,7 +156,24 @@ impl SystemProperties {
     /// Adds a `-D` argument from the command line: `name=value`, or `name` for an empty value. The name is either a
     /// system property or a `zoo.cfg` key. If a name is repeated, the last value takes effect.
     pub fn add_argument(&mut self, name_and_value: &str) {
-        self.from_arguments.push(property(Place::Argument, name_and_value));
+        if name_and_value != MAIN_CLASS {
+            self.from_arguments.push(property(Place::Argument, name_and_value));
+        }
+    }
+
+    /// Returns the value of a system property that every JVM defines, such as `user.home`.
+    #[must_use]
+    pub fn of_every_jvm(name: &str) -> Option<String> {
+        Some(match name {
+            "user.name" => crate::account::name(),
+            "user.home" => std::env::home_dir()?.display().to_string(),
+            "user.dir" => std::env::current_dir().ok()?.display().to_string(),
+            "java.home" => std::env::var("JAVA_HOME").ok()?,
+            "java.io.tmpdir" => "/tmp".to_owned(),
+            "file.separator" => "/".to_owned(),
+            "path.separator" => ":".to_owned(),
+            _ => return None,
+        })
     }
 
     /// Parses `options`, the value of the environment variable named `variable`, and returns its `-D` options as
@@ -167,22 +199,28 @@ impl SystemProperties {
                 (None, None) => None,
             }
         };
-        let folder = folder.filter(|_| environment(SOURCED).is_none_or(|value| value.is_empty()));
+        let scripts = folder.filter(|_| environment(SOURCED).is_none_or(|value| value.is_empty()));
         // Define `ZOOCFGDIR` (the configuration directory), because scripts such as `java.env` may refer to it.
         // ZooKeeper's start scripts do not export this variable, so zebu cannot read it from the environment.
-        let folder_name = folder.map(|folder| folder.display().to_string());
+        let folder_name = scripts.map(|folder| folder.display().to_string());
         let environment = |name: &str| match name {
             "ZOOCFGDIR" if folder_name.is_some() => folder_name.clone(),
             _ => environment(name),
         };
-        let mut variables = Variables::new(&environment);
-        let files = folder.map(|folder| source_files(folder, &mut variables, &mut properties.notices));
-        let given = |name| match (variables.assigned(name), &files) {
-            (Some(Assigned { value, file, line }), Some(files)) => {
-                let path = files[*file].clone();
-                Some((Place::File { path, line: *line }, value.clone()))
-            }
-            _ => Some((Place::Variable(name), environment(name)?)),
+        let [variables, possible] = [Outlook::Certain, Outlook::Possible].map(|outlook| {
+            let mut variables = Variables::new(&environment, &VARIABLES, outlook);
+            // Like the start scripts, ignore paths that are not files.
+            let files = FILES
+                .iter()
+                .filter_map(|name| Some(scripts?.join(name)))
+                .filter(|path| path.is_file());
+            properties.errors = files.filter_map(|path| variables.source(&path).err()).collect();
+            variables
+        });
+        properties.add_doubts(&variables, &possible);
+        let given = |name| match variables.assigned(name) {
+            Some(Assigned { value, place }) => Some((place.clone(), value.clone())),
+            None => Some((Place::Variable(name), environment(name)?)),
         };
         if let Some((place, _)) =
             given(NO_AUTOCREATE).filter(|(_, value)| !value.is_empty() && !value.contains(UNKNOWN))
@@ -195,48 +233,75 @@ impl SystemProperties {
             properties.list.push(endpoint);
         }
         for name in VARIABLES {
-            let Some((place, options)) = given(name) else { continue };
+            let (place, options) = given(name).unwrap_or((Place::Default, String::new()));
             let (words, is_whole) = split(name, &options);
+            if let Some(Assigned { value, place }) = possible.assigned(name) {
+                properties
+                    .unevaluated
+                    .extend(Unevaluated::among(place, &split(name, value).0, &words));
+            }
+            let words = properties.with_option_files(words);
             properties.add_options(&place, words);
             if !is_whole {
                 properties.notices.push(Notice::new(&place, NoticeKind::OpenQuote));
             }
         }
         properties.list.extend_from_slice(&self.from_arguments);
+        let appender = given(logging::VARIABLE).filter(|(_, value)| !matches!(value.as_str(), "" | "INFO,CONSOLE"));
+        properties.notices.extend(logging::notices(
+            folder,
+            &properties.list,
+            appender.map(|(place, _)| place),
+        ));
         properties
     }
 }
 
-/// Reads the scripts in a directory that set JVM options, such as `java.env`. Returns the paths of those that exist, in
-/// the order they were read.
-fn source_files(folder: &Path, variables: &mut Variables<'_>, notices: &mut Vec<Notice>) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for path in FILES.map(|name| folder.join(name)) {
-        // Like the start scripts, ignore paths that are not files.
-        if !path.is_file() {
-            continue;
-        }
-        let mut notify = |line, kind| {
-            let path = path.clone();
-            notices.push(Notice::new(&Place::File { path, line }, kind));
-        };
-        let text = match text::read_bytes(&path) {
-            Ok(bytes) => Text::decode(bytes).whole().replace("\r\n", "\n").replace('\r', "\n"),
-            Err(error) => {
-                let why = error.to_string();
-                notify(1, NoticeKind::ShellFileUnread { why });
-                continue;
-            }
-        };
-        for doubt in variables.source(&text, &VARIABLES) {
-            notify(doubt.line, NoticeKind::NeedsShell { why: doubt.why });
-        }
-        files.push(path);
-    }
-    files
+/// Returns the file from which a JVM reads further options, if `word` names one.
+fn option_file(word: &str) -> Option<&str> {
+    word.strip_prefix('@')
+        .or_else(|| word.strip_prefix("-XX:VMOptionsFile="))
 }
 
 impl Properties {
+    /// Records the script lines that could not be evaluated.
+    fn add_doubts(&mut self, certain: &Variables<'_>, possible: &Variables<'_>) {
+        for doubt in &certain.doubts {
+            self.notices.extend(
+                doubt
+                    .why
+                    .map(|why| Notice::new(&doubt.place, NoticeKind::NeedsShell { why })),
+            );
+        }
+        for doubt in possible.doubts.iter().filter(|doubt| doubt.why.is_none()) {
+            let place = doubt.place.clone();
+            self.unevaluated.push(Unevaluated { place, key: None });
+        }
+    }
+
+    /// Replaces each `@FILE` with the options in that file.
+    fn with_option_files(&mut self, words: Vec<String>) -> Vec<String> {
+        let mut options = Vec::new();
+        for word in words {
+            let file = option_file(&word).filter(|file| !file.contains(UNKNOWN));
+            match file.map(|file| read_bytes(Path::new(file))) {
+                None => options.push(word),
+                Some(Ok(bytes)) => {
+                    for line in decode(&bytes).lines() {
+                        options.extend(
+                            split_quoted(line)
+                                .0
+                                .into_iter()
+                                .take_while(|word| !word.starts_with('#')),
+                        );
+                    }
+                }
+                Some(Err(error)) => self.errors.push(error),
+            }
+        }
+        options
+    }
+
     /// Adds all system properties in a list of JVM options.
     fn add_options(&mut self, place: &Place, words: Vec<String>) {
         let mut options = Vec::new();
@@ -375,7 +440,10 @@ mod tests {
         let text = std::fs::read_to_string(script).unwrap();
         let exports = text.lines().filter_map(|line| line.strip_prefix("export "));
         let exported: Vec<_> = exports.flat_map(str::split_whitespace).collect();
-        for name in VARIABLES.into_iter().chain([NO_AUTOCREATE, OTLP_ENDPOINT]) {
+        for name in VARIABLES
+            .into_iter()
+            .chain([NO_AUTOCREATE, OTLP_ENDPOINT, logging::VARIABLE])
+        {
             assert!(exported.contains(&name), "{name}");
         }
         assert!(exported.contains(&&*format!("{SOURCED}=1")));

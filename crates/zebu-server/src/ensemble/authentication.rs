@@ -19,16 +19,17 @@
 //! Source: `QuorumAuth`, `SaslQuorumAuthLearner`, `SaslQuorumAuthServer`.
 
 use std::io;
-use std::net::{IpAddr, ToSocketAddrs};
 use std::time::Duration;
 
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use zebu_proto::jute::Write as _;
-use zebu_sasl::{ClientLogin, ClientStep, JaasFile, LoginError, SaslError, Section, ServerLogin, Service, Step};
+use zebu_sasl::{
+    ClientLogin, ClientStep, JaasFile, LoginError, MemberServices, SaslError, Section, ServerLogin, Service, Step,
+};
 
-use crate::config::{Config, preferred};
+use crate::config::{Config, Kerberos};
 use crate::links::transport::Transport;
 
 /// Magic number at the start of each SASL packet. No other message between servers starts with these bytes.
@@ -55,6 +56,8 @@ pub(super) struct Authentication {
     /// configured host names are used as they are.
     canonicalizes: bool,
     others: ServerLogin,
+    /// Service names and realms of the members; `None` without Kerberos.
+    services: Option<MemberServices>,
     is_required: bool,
 }
 
@@ -86,6 +89,11 @@ pub(super) enum Unauthenticated {
     Failed(#[from] SaslError),
     #[error("the caller is {0}, which is not the Kerberos principal of a server in the configuration")]
     Stranger(String),
+    #[error(
+        "the caller is {0}, which has another service name or realm than this server; if it is a member, add \
+         memberServices=\"NAME@REALM\" to the section QuorumServer of the JAAS file"
+    )]
+    OtherService(String),
     #[error("the caller has not authenticated itself within {} s", EXCHANGE_MAX.as_secs())]
     Slow,
     #[error("the caller has sent more than {ROUNDS_MAX} tokens")]
@@ -150,6 +158,7 @@ impl Authentication {
             false => None,
         };
         Ok(Some(Self {
+            services: MemberServices::new([learner, server], own.as_ref(), &sasl.service_principal, &kerberos)?,
             own,
             service_principal: sasl.service_principal.clone(),
             canonicalizes: config.sasl.kerberos.canonicalizes_hosts,
@@ -162,7 +171,8 @@ impl Authentication {
     ///
     /// - `received` holds the bytes already read from the connection. On return, it holds any bytes that follow the
     ///   SASL packets.
-    /// - `hosts` returns the hosts of the ensemble members. A Kerberos principal must name one of them.
+    /// - `hosts` returns the hosts of the ensemble members. A Kerberos principal must name one of them, and
+    ///   have the service name and realm of a member.
     ///
     /// # Errors
     /// If authentication fails, or is required but missing. The caller must then close the connection. If SASL is
@@ -217,6 +227,9 @@ impl Authentication {
                     if uses_kerberos && !self.is_member(&id, hosts()).await {
                         return Err(Unauthenticated::Stranger(id));
                     }
+                    if uses_kerberos && !self.services.as_ref().is_some_and(|services| services.admits(&id)) {
+                        return Err(Unauthenticated::OtherService(id));
+                    }
                     return Ok(send(transport, Status::Success, reply.as_deref()).await?);
                 }
             }
@@ -241,7 +254,7 @@ impl Authentication {
             return host.to_owned();
         }
         let name = host.to_owned();
-        let found = tokio::task::spawn_blocking(move || canonical_name(&name, &addresses_of, &name_in_dns)).await;
+        let found = tokio::task::spawn_blocking(move || Kerberos::canonical_host(&name)).await;
         found.ok().flatten().unwrap_or_else(|| host.to_owned())
     }
 
@@ -279,29 +292,6 @@ impl Authentication {
             None => self.service_principal.clone(),
         }
     }
-}
-
-/// Resolves a host name, then returns the reverse DNS name of its address. Returns `None` if there is no reverse name,
-/// or if it cannot be trusted because it does not resolve back to the same address.
-///
-/// Source: `QuorumServer.initializeWithAddressString`, `InetAddress.getCanonicalHostName`.
-fn canonical_name(
-    host: &str,
-    addresses_of: &dyn Fn(&str) -> Vec<IpAddr>,
-    name_of: &dyn Fn(IpAddr) -> Option<String>,
-) -> Option<String> {
-    let address = preferred(&addresses_of(host))?;
-    let name = name_of(address)?;
-    addresses_of(&name).contains(&address).then_some(name)
-}
-
-fn addresses_of(host: &str) -> Vec<IpAddr> {
-    let found = (host, 0).to_socket_addrs().into_iter().flatten();
-    found.map(|address| address.ip()).collect()
-}
-
-fn name_in_dns(address: IpAddr) -> Option<String> {
-    dns_lookup::lookup_addr(&address).ok()
 }
 
 /// Returns the host in a Kerberos principal of the form `name/host@REALM`.
@@ -401,27 +391,5 @@ async fn receive(transport: &mut Transport, received: &mut Vec<u8>) -> io::Resul
                 "the other server has closed the connection; it may lack quorum.auth.enableSasl=true",
             ));
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn canonical_name_must_lead_back_to_the_address() {
-        let addresses = |host: &str| match host {
-            "zk1" | "node1.example.com" => vec!["fd00::1".parse().unwrap(), "10.0.0.1".parse().unwrap()],
-            "zk2" => vec!["10.0.0.2".parse().unwrap()],
-            _ => Vec::new(),
-        };
-        let name = |address: IpAddr| match address.to_string().as_str() {
-            "10.0.0.1" | "10.0.0.2" => Some("node1.example.com".to_owned()),
-            _ => None,
-        };
-        let canonical = |host| canonical_name(host, &addresses, &name);
-        assert_eq!(canonical("zk1").as_deref(), Some("node1.example.com"));
-        assert_eq!(canonical("zk2"), None);
-        assert_eq!(canonical("unknown"), None);
     }
 }

@@ -29,7 +29,7 @@ pub(super) enum Joined {
 pub(super) struct Word {
     /// Line number of the first character, starting from 1.
     pub(super) line: u32,
-    parts: Vec<Part>,
+    pub(super) parts: Vec<Part>,
     /// Length in bytes of this word's plain prefix, which ends at the first quote, backslash or variable reference.
     plain_bytes: usize,
 }
@@ -43,6 +43,8 @@ pub(super) enum Part {
     },
     /// Text that only a shell could compute.
     Unknown,
+    /// Text that only a shell could compute, but that consists of some of these parts, as with an array.
+    Among(Vec<Self>),
 }
 
 #[derive(Debug, Clone)]
@@ -90,7 +92,7 @@ impl Word {
     }
 
     /// Returns the word's text, or `None` if it contains variable references.
-    fn text(&self) -> Option<&str> {
+    pub(super) fn text(&self) -> Option<&str> {
         match self.parts.as_slice() {
             [Part::Text(text)] => Some(text),
             _ => None,
@@ -212,6 +214,29 @@ impl<'a> Lexer<'a> {
     fn word(&mut self) -> Word {
         let mut builder = Builder::default();
         let line = self.line;
+        self.until_end_of_word(&mut builder);
+        if builder.text.ends_with('=') && self.next_if('(') {
+            builder.part(self.array());
+        }
+        builder.finish(line)
+    }
+
+    /// Reads an array's elements, up to the closing parenthesis.
+    fn array(&mut self) -> Part {
+        let mut builder = Builder::default();
+        while !self.next_if(')') && !self.is_open {
+            builder.text.push(' ');
+            match self.chars.peek() {
+                None => self.is_open = true,
+                Some('#') => while self.chars.next_if(|c| *c != '\n').is_some() {},
+                Some(c) if is_end(*c) => drop(self.next_char()),
+                Some(_) => self.until_end_of_word(&mut builder),
+            }
+        }
+        Part::Among(builder.finish(0).parts)
+    }
+
+    fn until_end_of_word(&mut self, builder: &mut Builder) {
         while let Some(&c) = self.chars.peek() {
             if is_end(c) {
                 break;
@@ -227,11 +252,11 @@ impl<'a> Lexer<'a> {
                 },
                 '\'' => {
                     builder.quoted();
-                    self.single_quoted(&mut builder);
+                    self.single_quoted(builder);
                 }
                 '"' => {
                     builder.quoted();
-                    self.double_quoted(&mut builder, 0);
+                    self.double_quoted(builder, 0);
                 }
                 '$' | '`' => {
                     let part = self.reference(c, 0);
@@ -240,12 +265,6 @@ impl<'a> Lexer<'a> {
                 c => builder.text.push(c),
             }
         }
-        if self.chars.peek() == Some(&'(') && builder.text.ends_with('=') {
-            // The value is an array.
-            self.skip_parentheses();
-            builder.part(Part::Unknown);
-        }
-        builder.finish(line)
     }
 
     fn single_quoted(&mut self, builder: &mut Builder) {
@@ -284,14 +303,13 @@ impl<'a> Lexer<'a> {
     /// Reads a variable reference or a command substitution. The initial `$` or backquote has already been read.
     fn reference(&mut self, start: char, depth: u32) -> Part {
         if start == '`' {
-            while self.next_char().is_some_and(|c| c != '`') {}
-            return Part::Unknown;
+            let command: String = std::iter::from_fn(|| self.next_char())
+                .take_while(|c| *c != '`')
+                .collect();
+            return output_of(&command);
         }
         match self.chars.peek() {
-            Some('(') => {
-                self.skip_parentheses();
-                Part::Unknown
-            }
+            Some('(') => output_of(&self.in_parentheses()),
             Some('{') => {
                 self.next_char();
                 self.braces(depth + 1)
@@ -316,20 +334,25 @@ impl<'a> Lexer<'a> {
         name
     }
 
-    fn skip_parentheses(&mut self) {
-        let mut depth = 0_u32;
+    /// Reads the text from an opening parenthesis to the matching one.
+    fn in_parentheses(&mut self) -> String {
+        let (mut text, mut depth, mut quote) = (String::new(), 0_u32, None);
         while let Some(c) = self.next_char() {
-            match c {
-                '(' => depth += 1,
-                ')' => depth -= 1,
-                '\\' => drop(self.next_char()),
-                '\'' => while self.next_char().is_some_and(|c| c != '\'') {},
+            text.push(c);
+            match (c, quote) {
+                ('(', None) => depth += 1,
+                (')', None) => depth -= 1,
+                ('\\', None | Some('"')) => text.extend(self.next_char()),
+                ('\'' | '"', None) => quote = Some(c),
+                _ if quote == Some(c) => quote = None,
                 _ => {}
             }
             if depth == 0 {
-                return;
+                return text;
             }
         }
+        self.is_open = true;
+        text
     }
 
     /// Reads the rest of a variable reference after `${`, up to the closing brace.
@@ -349,6 +372,10 @@ impl<'a> Lexer<'a> {
                 is_assigned: sign == Some('='),
             },
             Some('+') => Operator::Alternative { or_empty, word },
+            Some('[') if word.len() == 1 && matches!(&word[0], Part::Text(index) if index.ends_with(']')) => {
+                let operator = Operator::None;
+                return Part::Among(vec![Part::Variable { name, operator }]);
+            }
             _ => return Part::Unknown,
         };
         if name.is_empty() || depth > DEPTH_MAX {
@@ -406,6 +433,7 @@ impl Iterator for Lexer<'_> {
                     self.next_char();
                     if self.next_if('<') {
                         self.next_if('-');
+                        while self.next_if(' ') {}
                         let end = self.word();
                         self.input_end = end.text().map(str::to_owned);
                     }
@@ -421,6 +449,15 @@ impl Iterator for Lexer<'_> {
             }
         }
         (!words.is_empty()).then(|| self.command(words, joined))
+    }
+}
+
+/// Returns the part for a command's output. In `-Xmx$(command)`, the output is taken for the rest of that one option,
+/// unless the command mentions further options.
+fn output_of(command: &str) -> Part {
+    match command.contains("-D") {
+        true => Part::Among(vec![Part::Unknown, Part::Text(" ".to_owned()), Part::Unknown]),
+        false => Part::Unknown,
     }
 }
 

@@ -6,12 +6,18 @@
 //!
 //! Commands and conditionals need a real shell, and this module never guesses their results. It either puts the
 //! placeholder [`UNKNOWN`] in the affected value, or reports that the line could not be evaluated (see [`Doubt`]).
+//! A second reading, with [`Outlook::Possible`], shows which options may have been lost in this way.
 
 mod lexer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
 
 use self::lexer::{Command, Joined, Lexer, Operator, Part, Word};
+use super::error::ConfigError;
+use super::notice::Place;
+use super::text::read_bytes;
 
 /// Placeholder for any part of a value that zebu cannot evaluate without running a shell. NUL is safe to use, because a
 /// real shell variable never contains it.
@@ -21,9 +27,26 @@ pub(super) const UNKNOWN: char = '\0';
 /// by referencing it twice.
 const VALUE_BYTES_MAX: usize = 1 << 16;
 
+/// Maximum number of scripts to read, because scripts can source each other in a circle.
+const FILES_MAX: usize = 32;
+
+/// Maximum number of commands in functions that are evaluated again for a call.
+const REPEATS_MAX: usize = 10_000;
+
+/// How to treat an assignment that may or may not run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outlook {
+    /// Leave the assignment out. The server uses these values.
+    Certain,
+    /// Keep the old and the new value, so that a variable contains every option that it may contain in a shell.
+    Possible,
+}
+
 /// Variables that the shell or ZooKeeper's start scripts set before sourcing a file such as `java.env`. They are not
 /// exported, so zebu cannot read them from its environment.
-const SET_BY_SCRIPTS: [&str; 10] = [
+const SET_BY_SCRIPTS: [&str; 12] = [
+    "BASH_SOURCE",
+    "ZOOCFG",
     "ZOOBIN",
     "ZOOBINDIR",
     "ZOOKEEPER_PREFIX",
@@ -41,34 +64,52 @@ pub(super) struct Variables<'a> {
     assigned: BTreeMap<String, Assigned>,
     /// Looks up an environment variable.
     environment: &'a dyn Fn(&str) -> Option<String>,
+    /// The variables that hold JVM options.
+    watched: &'a [&'a str],
+    outlook: Outlook,
+    /// The script that is being read.
+    file: PathBuf,
     /// Number of files read so far.
     files: usize,
+    /// The commands in braces so far. Any later command may be the call of a function that runs them.
+    bodies: Vec<Command>,
+    /// Number of commands from `bodies` that were evaluated again.
+    repeats: usize,
+    /// The lines that could not be evaluated and might change a watched variable.
+    pub(super) doubts: Vec<Doubt>,
 }
 
 /// The current value of a variable, with the file and line that assigned it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Assigned {
     pub(super) value: String,
-    /// Index of the script that last assigned this variable. Scripts are numbered in the order they are read.
-    pub(super) file: usize,
-    /// Line number, starting from 1.
-    pub(super) line: u32,
+    pub(super) place: Place,
 }
 
 /// A script line that may assign a variable, but that zebu cannot evaluate without running a shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Doubt {
-    /// Line number, starting from 1.
-    pub(super) line: u32,
-    pub(super) why: &'static str,
+    pub(super) place: Place,
+    /// Why the line was ignored; `None` if the line may assign anything, so that it must not be ignored.
+    pub(super) why: Option<&'static str>,
 }
 
 impl<'a> Variables<'a> {
-    pub(super) fn new(environment: &'a dyn Fn(&str) -> Option<String>) -> Self {
+    pub(super) fn new(
+        environment: &'a dyn Fn(&str) -> Option<String>,
+        watched: &'a [&'a str],
+        outlook: Outlook,
+    ) -> Self {
         Self {
             assigned: BTreeMap::new(),
             environment,
+            watched,
+            outlook,
+            file: PathBuf::new(),
             files: 0,
+            bodies: Vec::new(),
+            repeats: 0,
+            doubts: Vec::new(),
         }
     }
 
@@ -77,26 +118,43 @@ impl<'a> Variables<'a> {
         self.assigned.get(name)
     }
 
-    /// Evaluates the variable assignments in a shell script. Returns the lines that could not be evaluated and might
-    /// change a variable listed in `watched`.
-    pub(super) fn source(&mut self, text: &str, watched: &[&str]) -> Vec<Doubt> {
-        let mut reader = Reader {
-            variables: self,
-            watched,
-            doubts: Vec::new(),
-            depth: 0,
-        };
+    /// Evaluates the variable assignments in a shell script, and in the scripts that it sources.
+    pub(super) fn source(&mut self, path: &Path) -> Result<(), ConfigError> {
+        self.read_file(path, Joined::Always)
+    }
+
+    fn read_file(&mut self, path: &Path, joined: Joined) -> Result<(), ConfigError> {
+        let text = zebu_proto::text::decode(&read_bytes(path)?);
+        self.files += 1;
+        let outer = std::mem::replace(&mut self.file, path.to_owned());
+        self.read_text(&text, joined);
+        self.file = outer;
+        Ok(())
+    }
+
+    fn read_text(&mut self, text: &str, joined: Joined) {
+        let mut reader = Reader::new(self, joined);
         for command in Lexer::new(text) {
             reader.run(&command);
+            if reader.braces > 0 && reader.variables.outlook == Outlook::Possible {
+                reader.variables.bodies.push(command);
+            }
         }
-        let doubts = reader.doubts;
-        self.files += 1;
-        doubts
+    }
+
+    fn place(&self, line: u32) -> Place {
+        let path = self.file.clone();
+        Place::File { path, line }
     }
 
     fn assign(&mut self, name: &str, value: String, line: u32) {
-        let file = self.files;
-        self.assigned.insert(name.to_owned(), Assigned { value, file, line });
+        let value = if value.len() > VALUE_BYTES_MAX {
+            UNKNOWN.into()
+        } else {
+            value
+        };
+        let place = self.place(line);
+        self.assigned.insert(name.to_owned(), Assigned { value, place });
     }
 
     fn get(&self, name: &str) -> Option<String> {
@@ -113,7 +171,8 @@ impl<'a> Variables<'a> {
         for part in word {
             match part {
                 Part::Text(text) => value.push_str(text),
-                Part::Unknown => value.push(UNKNOWN),
+                Part::Among(parts) if self.outlook == Outlook::Possible => value.push_str(&self.expand(parts)),
+                Part::Unknown | Part::Among(_) => value.push(UNKNOWN),
                 Part::Variable { name, operator } => value.push_str(&self.expand_variable(name, operator)),
             }
             if value.len() > VALUE_BYTES_MAX {
@@ -126,7 +185,13 @@ impl<'a> Variables<'a> {
     fn expand_variable(&self, name: &str, operator: &Operator) -> String {
         let value = self.get(name);
         let is_there = |or_empty: bool| value.as_ref().is_some_and(|value| !or_empty || !value.is_empty());
+        let is_doubtful = value.as_ref().is_some_and(|value| value.contains(UNKNOWN));
+        let may_be_empty = is_doubtful && value.iter().flat_map(|value| value.chars()).all(|c| c == UNKNOWN);
         match operator {
+            Operator::Default { word, .. } if is_doubtful && self.outlook == Outlook::Possible => {
+                either(&value.unwrap_or_default(), &self.expand(word))
+            }
+            Operator::Alternative { .. } if may_be_empty && self.outlook == Outlook::Certain => UNKNOWN.into(),
             Operator::None => value.unwrap_or_default(),
             Operator::Default { or_empty, word, .. } if !is_there(*or_empty) => self.expand(word),
             Operator::Default { .. } => value.unwrap_or_default(),
@@ -136,50 +201,109 @@ impl<'a> Variables<'a> {
     }
 }
 
-struct Reader<'a, 'b> {
-    variables: &'a mut Variables<'b>,
-    watched: &'a [&'a str],
-    doubts: Vec<Doubt>,
-    /// Number of conditionals, loops and functions that enclose the current command.
-    depth: u32,
+/// Returns a value that stands for both `old` and `new`. Unless they are equal, it contains [`UNKNOWN`]. A word begins
+/// with `UNKNOWN` only if nothing is known about the word.
+fn either(old: &str, new: &str) -> String {
+    let is_list = |value: &str| value.starts_with(['-', '@']) || value.contains(char::is_whitespace);
+    if old == new {
+        old.to_owned()
+    } else if is_list(old) || is_list(new) {
+        let mut seen = BTreeSet::new();
+        let words = old.split_whitespace().chain(new.split_whitespace());
+        let words: Vec<_> = words.filter(|word| seen.insert(*word)).collect();
+        format!(" {} ?{UNKNOWN} ", words.join(" "))
+    } else if old.starts_with(UNKNOWN) || new.starts_with(UNKNOWN) {
+        UNKNOWN.into()
+    } else {
+        format!("?{UNKNOWN}")
+    }
 }
 
-impl Reader<'_, '_> {
+struct Reader<'a, 'b> {
+    variables: &'a mut Variables<'b>,
+    /// Whether the rest of the script is certain to run.
+    joined: Joined,
+    /// Number of conditionals and loops that enclose the current command.
+    depth: u32,
+    /// Number of braces that enclose the current command, as in a function.
+    braces: u32,
+}
+
+impl<'a, 'b> Reader<'a, 'b> {
+    const fn new(variables: &'a mut Variables<'b>, joined: Joined) -> Self {
+        Self {
+            variables,
+            joined,
+            depth: 0,
+            braces: 0,
+        }
+    }
+
     fn run(&mut self, command: &Command) {
+        let line = command.words.first().map_or(1, |word| word.line);
         if command.is_open {
-            let line = command.words.first().map_or(1, |word| word.line);
-            return self.doubt(line, "a quote is not closed, so a shell stops reading here");
+            // The word with the unclosed quote contains the rest of the script.
+            let has_options = command
+                .words
+                .iter()
+                .any(|word| self.variables.expand(&word.parts).contains(['-', UNKNOWN]));
+            return self.doubt(
+                line,
+                (!has_options).then_some("a quote is not closed, so a shell stops reading here"),
+            );
         }
         let words = self.without_keywords(&command.words);
-        let is_certain = self.depth == 0 && command.joined == Joined::Always;
-        self.assign_defaults(words, is_certain);
+        let joined = match (self.depth, self.braces, self.joined) {
+            (0, 0, Joined::Always) => command.joined,
+            _ => Joined::Perhaps,
+        };
+        self.assign_defaults(words, joined);
         let count = words.iter().take_while(|word| word.assignment().is_some()).count();
         let (assignments, rest) = words.split_at(count);
-        match rest.first().map(|word| word.bare().unwrap_or_default()) {
-            None => self.assign(assignments, is_certain),
-            Some("export" | "readonly" | "declare" | "typeset") => self.assign(&rest[1..], is_certain),
-            Some("unset") => self.unset(&rest[1..], is_certain),
-            Some("." | "source") => self.doubt(rest[0].line, "another file is sourced here, which is not read"),
-            Some("eval") => self.doubt(rest[0].line, "this line needs a shell"),
-            Some(option) if option.starts_with('-') && self.is_any_watched(assignments) => {
+        let Some((name, arguments)) = rest.split_first() else {
+            return self.assign(assignments, joined);
+        };
+        let is_possible = self.variables.outlook == Outlook::Possible;
+        // In `A=1 command`, the assignment applies only to the command. It stays after `export` or a redirection.
+        if is_possible {
+            self.assign(assignments, Joined::Perhaps);
+        }
+        match self.variables.expand(&name.parts).as_str() {
+            "export" | "readonly" | "declare" | "typeset" | "local" => self.declare(arguments, joined),
+            "unset" => self.set_all(arguments, "", joined),
+            "read" | "readarray" | "mapfile" => self.set_all(arguments, &UNKNOWN.to_string(), joined),
+            "printf" if arguments.first().and_then(Word::text) == Some("-v") => {
+                self.set_all(arguments, &UNKNOWN.to_string(), joined);
+            }
+            "for" | "select" => self.begin_loop(arguments),
+            "." | "source" => self.source(arguments, line, joined),
+            "eval" => self.doubt(line, None),
+            "return" if is_possible && self.braces == 0 => self.joined = Joined::Perhaps,
+            option if option.starts_with('-') && self.is_any_watched(assignments) => {
                 self.doubt(
-                    rest[0].line,
-                    "the value has blanks but no quotes, so a shell does not assign it",
+                    line,
+                    Some("the value has blanks but no quotes, so a shell does not assign it"),
                 );
             }
-            // Ignore assignments that precede a command, as in `A=1 command`, because they apply only to that command.
-            Some(_) => {}
+            other => match other.split_once('[').zip(other.split_once('=')) {
+                Some(((array, _), (_, element))) => self.set(array, element.to_owned(), line, Joined::Perhaps),
+                None if self.braces == 0 => self.call_functions(line),
+                None => {}
+            },
         }
     }
 
     /// Skips keywords at the start of a command, such as `if` or `done`, and tracks the nesting of conditionals, loops
     /// and functions.
     fn without_keywords<'w>(&mut self, mut words: &'w [Word]) -> &'w [Word] {
-        while let Some((word, rest)) = words.split_first() {
+        while let Some((word, mut rest)) = words.split_first() {
             match word.bare() {
-                Some("if" | "for" | "while" | "until" | "case" | "select" | "function" | "{") => self.depth += 1,
-                Some("fi" | "done" | "esac" | "}") => self.depth = self.depth.saturating_sub(1),
-                Some("then" | "else" | "elif" | "do" | "!") => {}
+                Some("if" | "while" | "until" | "case") => self.depth += 1,
+                Some("fi" | "done" | "esac") => self.depth = self.depth.saturating_sub(1),
+                Some("{") => self.braces += 1,
+                Some("}") => self.braces = self.braces.saturating_sub(1),
+                Some("function") => rest = rest.get(1..).unwrap_or_default(),
+                Some("then" | "else" | "elif" | "do" | "!" | "builtin" | "command" | "time") => {}
                 _ => break,
             }
             words = rest;
@@ -187,75 +311,126 @@ impl Reader<'_, '_> {
         words
     }
 
-    /// Assigns default values for references of the form `${NAME:=value}`, which can appear in any command.
-    fn assign_defaults(&mut self, words: &[Word], is_certain: bool) {
-        for word in words {
-            for (name, or_empty, value) in word.defaults() {
-                let given = self.variables.get(name);
-                if given.is_some_and(|given| !or_empty || !given.is_empty()) {
-                    continue;
+    /// Executes `for NAME in WORDS`.
+    fn begin_loop(&mut self, words: &[Word]) {
+        self.depth += 1;
+        for word in words.iter().skip(2) {
+            let value = self.variables.expand(&word.parts);
+            self.set_all(&words[..1], &value, Joined::Perhaps);
+        }
+    }
+
+    /// Evaluates the bodies of all functions again, because the variables that they use may have changed.
+    fn call_functions(&mut self, line: u32) {
+        self.variables.repeats += self.variables.bodies.len();
+        if self.variables.repeats > REPEATS_MAX {
+            return self.doubt(line, None);
+        }
+        let bodies = std::mem::take(&mut self.variables.bodies);
+        let mut reader = Reader::new(self.variables, Joined::Perhaps);
+        for command in &bodies {
+            reader.run(command);
+        }
+        self.variables.bodies.extend(bodies);
+    }
+
+    /// Executes `. FILE`.
+    fn source(&mut self, words: &[Word], line: u32, joined: Joined) {
+        // A redirection ends the command before the file's name, as in `. <(command)`.
+        let Some(word) = words.first() else {
+            return self.doubt(line, None);
+        };
+        let name = self.variables.expand(&word.parts);
+        let path = Path::new(&name);
+        let is_unknown = name.contains([UNKNOWN, '*', '?', '~']) || path.starts_with("/dev");
+        if is_unknown || (path.exists() && !path.is_file()) || self.variables.files >= FILES_MAX {
+            return self.doubt(word.line, None);
+        }
+        match self.variables.read_file(path, joined) {
+            Ok(()) => {}
+            // A shell continues too. A relative name may have been meant for another working directory.
+            Err(ConfigError::Read { source, .. })
+                if source.kind() == ErrorKind::NotFound && (path.is_absolute() || joined == Joined::Perhaps) =>
+            {
+                if joined == Joined::Always {
+                    self.doubt(word.line, Some("the file that is sourced here does not exist"));
                 }
-                if is_certain {
-                    let value = self.variables.expand(value);
-                    self.variables.assign(name, value, word.line);
-                } else {
-                    self.doubt_about(name, word.line);
-                }
+            }
+            Err(_) => self.doubt(word.line, None),
+        }
+    }
+
+    /// Executes `export` and similar commands, whose arguments may be quoted or computed.
+    fn declare(&mut self, words: &[Word], joined: Joined) {
+        self.assign(words, joined);
+        for word in words.iter().filter(|word| word.assignment().is_none()) {
+            let text = self.variables.expand(&word.parts);
+            let name = text.split('=').next().unwrap_or_default();
+            // `declare -n` makes one variable an alias of another.
+            if name.contains([UNKNOWN, '+', ' ']) || name == "-n" {
+                self.doubt(word.line, None);
+            } else if let Some((_, value)) = text.split_once('=') {
+                self.set(name, value.to_owned(), word.line, joined);
             }
         }
     }
 
-    fn unset(&mut self, words: &[Word], is_certain: bool) {
+    /// Assigns default values for references of the form `${NAME:=value}`, which can appear in any command.
+    fn assign_defaults(&mut self, words: &[Word], joined: Joined) {
         for word in words {
-            match word.bare() {
-                Some(name) if is_certain => self.variables.assign(name, String::new(), word.line),
-                Some(name) => self.doubt_about(name, word.line),
-                None => {}
+            for (name, or_empty, value) in word.defaults() {
+                let joined = match self.variables.get(name) {
+                    Some(given) if given.contains(UNKNOWN) && self.variables.outlook == Outlook::Possible => {
+                        Joined::Perhaps
+                    }
+                    Some(given) if !or_empty || !given.is_empty() => continue,
+                    _ => joined,
+                };
+                self.set(name, self.variables.expand(value), word.line, joined);
             }
         }
     }
 
     /// Executes `NAME=value` and `NAME+=value`.
-    fn assign(&mut self, words: &[Word], is_certain: bool) {
+    fn assign(&mut self, words: &[Word], joined: Joined) {
         for word in words {
             let Some((name, is_added, value)) = word.assignment() else {
                 continue;
             };
-            if !is_certain {
-                self.doubt_about(name, word.line);
-                continue;
+            let old = self.variables.get(name).filter(|_| is_added).unwrap_or_default();
+            self.set(name, old + &self.variables.expand(&value), word.line, joined);
+        }
+    }
+
+    fn set_all(&mut self, names: &[Word], value: &str, joined: Joined) {
+        for word in names {
+            self.set(&self.variables.expand(&word.parts), value.to_owned(), word.line, joined);
+        }
+    }
+
+    /// Assigns a variable. With [`Outlook::Certain`], an assignment that may not run is ignored and reported if the
+    /// variable is watched, and otherwise makes the variable's value unknown.
+    fn set(&mut self, name: &str, value: String, line: u32, joined: Joined) {
+        let value = match (joined, self.variables.outlook) {
+            (Joined::Always, _) => value,
+            (Joined::Perhaps, Outlook::Possible) => either(&self.variables.get(name).unwrap_or_default(), &value),
+            (Joined::Perhaps, Outlook::Certain) if self.variables.watched.contains(&name) => {
+                let why = "this assignment depends on a condition that needs a shell, so it was ignored";
+                return self.doubt(line, Some(why));
             }
-            let mut text = if is_added {
-                self.variables.get(name).unwrap_or_default()
-            } else {
-                String::new()
-            };
-            text.push_str(&self.variables.expand(&value));
-            self.variables.assign(name, text, word.line);
-        }
+            (Joined::Perhaps, Outlook::Certain) => UNKNOWN.into(),
+        };
+        self.variables.assign(name, value, line);
     }
 
-    /// Handles an assignment that may or may not run, such as one inside an `if`, whose condition zebu cannot evaluate.
-    /// If the caller needs the variable (it is in `watched`), the assignment is ignored and reported. Otherwise, the
-    /// variable's value is marked as unknown.
-    fn doubt_about(&mut self, name: &str, line: u32) {
-        if self.watched.contains(&name) {
-            self.doubt(
-                line,
-                "this assignment depends on a condition that needs a shell, so it was ignored",
-            );
-        } else {
-            self.variables.assign(name, UNKNOWN.into(), line);
-        }
-    }
-
-    fn doubt(&mut self, line: u32, why: &'static str) {
-        self.doubts.push(Doubt { line, why });
+    fn doubt(&mut self, line: u32, why: Option<&'static str>) {
+        let place = self.variables.place(line);
+        self.variables.doubts.push(Doubt { place, why });
     }
 
     fn is_any_watched(&self, assignments: &[Word]) -> bool {
         let mut names = assignments.iter().filter_map(Word::assignment).map(|(name, ..)| name);
-        names.any(|name| self.watched.contains(&name))
+        names.any(|name| self.variables.watched.contains(&name))
     }
 }
 

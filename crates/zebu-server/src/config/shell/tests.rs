@@ -15,10 +15,15 @@ fn environment(name: &str) -> Option<String> {
 }
 
 fn source(text: &str) -> (Option<String>, Vec<u32>) {
-    let mut variables = Variables::new(&environment);
-    let doubts = variables.source(text, &WATCHED);
+    Variables::new(&environment, &WATCHED, Outlook::Possible).read_text(text, Joined::Always);
+    let mut variables = Variables::new(&environment, &WATCHED, Outlook::Certain);
+    variables.read_text(text, Joined::Always);
     let value = variables.assigned("JVMFLAGS").map(|assigned| assigned.value.clone());
-    (value, doubts.iter().map(|doubt| doubt.line).collect())
+    let lines = variables.doubts.iter().filter_map(|doubt| match doubt.place {
+        Place::File { line, .. } => Some(line),
+        _ => None,
+    });
+    (value, lines.collect())
 }
 
 fn check(text: &str, value: &str) {
@@ -79,7 +84,7 @@ fn lines_that_need_a_shell_are_reported() {
     check("(JVMFLAGS=a)\nJVMFLAGS=b", Some("b"), &[1]);
     check("f() {\n JVMFLAGS=a\n}\nJVMFLAGS=b", Some("b"), &[2]);
     check("case $X in\n a) JVMFLAGS=a;;\nesac", None, &[2]);
-    check(". /etc/default/zookeeper\nJVMFLAGS=b", Some("b"), &[1]);
+    check(". /no/such/file\nJVMFLAGS=b", Some("b"), &[1]);
     check("eval x", None, &[1]);
     check("JVMFLAGS=-Xmx1g -Da=b", None, &[1]);
     check("JVMFLAGS=a\nJVMFLAGS=\"b\nJVMFLAGS=c", Some("a"), &[2]);

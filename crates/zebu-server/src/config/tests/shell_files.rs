@@ -8,18 +8,22 @@ use super::{MINIMUM, strip};
 
 /// Loads a minimal `zoo.cfg` from a directory that also contains `files`, given as (name, contents) pairs.
 fn load_beside(files: &[(&str, &str)], properties: &SystemProperties) -> (Config, Vec<String>) {
+    try_beside(files, properties).unwrap()
+}
+
+fn try_beside(files: &[(&str, &str)], properties: &SystemProperties) -> Result<(Config, Vec<String>), ConfigError> {
     let dir = tempfile::tempdir().unwrap();
     for (name, text) in files {
         fs::write(dir.path().join(name), text).unwrap();
     }
     let file = dir.path().join("zoo.cfg");
     fs::write(&file, MINIMUM).unwrap();
-    let (config, notices) = Config::load(Some(&file), properties).unwrap();
+    let (config, notices) = Config::load(Some(&file), properties)?;
     let here = format!("{}/", dir.path().display());
-    (
+    Ok((
         config,
         notices.iter().map(|notice| strip(&notice.to_string(), &here)).collect(),
-    )
+    ))
 }
 
 #[test]
@@ -101,4 +105,130 @@ fn zoo_datadir_autocreate_disable_prevents_new_directories() {
     let (config, notices) = load_beside(&files, &SystemProperties::default());
     assert!(!config.storage.datadir_autocreate);
     assert_eq!(notices, Vec::<String>::new());
+}
+
+/// Loads `java.env`, in which `OPTION` stands for `option`. The files `more` and `options` set the option too.
+fn load_form(form: &str, option: &str, properties: &SystemProperties) -> Result<Config, ConfigError> {
+    let (text, more) = (form.replace("OPTION", option), format!("JVMFLAGS={option}"));
+    let files = [("java.env", text.as_str()), ("more", &more), ("options", option)];
+    try_beside(&files, properties).map(|(config, _)| config)
+}
+
+const LOGIN: &str = "-Djava.security.auth.login.config=/jaas.conf";
+
+#[test]
+fn option_that_needs_a_shell_refuses_the_start_only_if_it_is_protection() {
+    let none = SystemProperties::default();
+    let mut given = SystemProperties::default();
+    given.add_argument(&LOGIN[2..]);
+    for form in [
+        "if [ -f /x ]; then\n JVMFLAGS=\"$JVMFLAGS OPTION\"\nfi",
+        "if x; then JVMFLAGS=OPTION; else JVMFLAGS=-Xmx1g; fi",
+        "[ -f /x ] && export SERVER_JVMFLAGS=OPTION",
+        "case $X in a) A=OPTION;; *) A=;; esac\nJVMFLAGS=\"-Xmx1g $A\"",
+        "x && A=1\nJVMFLAGS=${A:+OPTION}",
+        "x && A=-Xmx1g\nJVMFLAGS=${A:-OPTION}",
+        "x && . $ZOOCFGDIR/more",
+        "for a in -Xmx1g OPTION; do JVMFLAGS+=\" $a\"; done",
+        "function f { JVMFLAGS=OPTION; }; f",
+        "f() { local b=$A; JVMFLAGS=$b; }\nA=OPTION\nf",
+        "a=(-Xmx1g # it's enough\n)\na+=(OPTION)\nJVMFLAGS=\"${a[*]}\"",
+        "a[0]=OPTION\nJVMFLAGS=${a[@]}",
+        "JVMFLAGS=OPTION\nx && return\nJVMFLAGS=",
+        "JVMFLAGS=OPTION export JVMFLAGS",
+        "JVMFLAGS=OPTION$(hostname)",
+        "JVMFLAGS=$'OPTION'",
+    ] {
+        let error = load_form(form, LOGIN, &none).expect_err(form).to_string();
+        assert!(
+            error.contains(": java.security.auth.login.config needs a shell"),
+            "{form}: {error}"
+        );
+        assert!(load_form(form, LOGIN, &given).is_ok(), "{form}");
+        for harmless in [
+            "-Xmx2g",
+            "-Dzookeeper.snapCount=7",
+            "-Dcom.sun.management.jmxremote.ssl=false",
+        ] {
+            assert!(load_form(form, harmless, &none).is_ok(), "{form}: {harmless}");
+        }
+    }
+}
+
+#[test]
+fn line_that_may_set_anything_refuses_the_start() {
+    for form in [
+        "JVMFLAGS=\"-Xmx1g $(cat /options)\"",
+        "JVMFLAGS=-Xmx1g`x && echo ' OPTION'`",
+        "JVMFLAGS=-D$(name)=true",
+        "JVMFLAGS=\"OPTION",
+        "eval JVMFLAGS=OPTION",
+        "export $(xargs </options)",
+        "read -r JVMFLAGS </options",
+        "printf -v JVMFLAGS %s OPTION",
+        "add() { JVMFLAGS+=\" $1\"; }; add OPTION",
+        ". $(dirname $0)/more",
+        ". <(x)",
+        ". $ZOOCFGDIR/java.env",
+        "for file in /env.d/*; do . $file; done",
+    ] {
+        let error = load_form(form, LOGIN, &SystemProperties::default())
+            .expect_err(form)
+            .to_string();
+        assert!(error.contains("java.env:1: this line needs a shell"), "{form}: {error}");
+    }
+}
+
+#[test]
+fn protection_arrives_from_other_files_and_beside_lines_that_need_a_shell() {
+    for form in [
+        ". \"$ZOOCFGDIR/more\"",
+        "JVMFLAGS=@$ZOOCFGDIR/options",
+        "export \"JVMFLAGS=OPTION\"",
+        "[ -f /no/such/file ] && . /no/such/file\nJVMFLAGS=OPTION",
+        "JVMFLAGS=OPTION\nx && JVMFLAGS=\"$JVMFLAGS -Xmx1g\"",
+        "M=$(echo \"it's\"); x && M=9\nJVMFLAGS=\"-Xmx${M}m OPTION\"",
+        "x && CLIENT_JVMFLAGS=-Dzookeeper.ssl.keyStore.location=/k\nJVMFLAGS=OPTION",
+        "JVMFLAGS='-Dname=jaas -Djava.security.auth.login.config=file:${/}${name}.conf'",
+    ] {
+        let config = load_form(form, LOGIN, &SystemProperties::default()).expect(form);
+        assert_eq!(config.sasl.jaas_file, Some("/jaas.conf".into()), "{form}");
+    }
+}
+
+#[test]
+fn logging_configuration_of_java_gets_a_notice_with_the_own_settings() {
+    for (file, text, name) in [
+        ("logback.xml", "", "logback.xml"),
+        ("log4j.properties", "", "log4j.properties"),
+        ("java.env", "ZOO_LOG4J_PROP=WARN,ROLLINGFILE", "ZOO_LOG4J_PROP"),
+        (
+            "java.env",
+            "JVMFLAGS=-Dlogback.configurationFile=/etc/own.xml",
+            "own.xml",
+        ),
+    ] {
+        let (_, notices) = load_beside(&[(file, text)], &SystemProperties::default());
+        assert!(
+            notices
+                .iter()
+                .any(|notice| notice.contains(name) && notice.contains("auditlog.file")),
+            "{notices:?}"
+        );
+    }
+}
+
+#[test]
+fn wildcard_address_includes_ipv6_unless_the_jvm_options_prefer_ipv4() {
+    let mut properties = SystemProperties::default();
+    properties.add_argument("clientPortAddress=0.0.0.0");
+    let host = |option| {
+        load_form("JVMFLAGS=OPTION", option, &properties)
+            .unwrap()
+            .client
+            .unwrap()
+            .host
+    };
+    assert_eq!(host(""), None);
+    assert_eq!(host("-Djava.net.preferIPv4Stack=true"), Some([0; 4].into()));
 }
