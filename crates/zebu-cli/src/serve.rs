@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use clap::Args;
 use tokio::signal::unix::{SignalKind, signal};
-use zebu_server::config::{Config, ConfigError, Level, Notice};
+use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
 use zebu_server::{ExitCode as ServerExit, Server};
 
 use crate::log::Log;
@@ -93,8 +93,13 @@ impl Serve {
             }
         };
         raise_descriptor_limit();
+        let ports = [config.client, config.secure_client];
         match Server::start(config) {
-            Ok(server) => self.serve(started.get_or_init(|| server)),
+            Ok(server) => {
+                let server = started.get_or_init(|| server);
+                log_ports(ports, server);
+                self.serve(server)
+            }
             Err(error) => {
                 tracing::error!("{error}");
                 exit(error.exit_code())
@@ -117,6 +122,24 @@ impl Serve {
                 exit(ServerExit::Finished)
             }
             Err(fatal) => exit(fatal.code),
+        }
+    }
+}
+
+/// Logs the plain and the secure client port in the words of Java ZooKeeper, which test harnesses wait for. They
+/// connect as soon as they see the line, so it comes after the data is loaded.
+///
+/// Source: `NIOServerCnxnFactory.configure`.
+fn log_ports(ports: [Option<Listen>; 2], server: &Server) {
+    let bound = [Some(server.client_address()), server.secure_client_address()];
+    for (listen, address) in ports
+        .into_iter()
+        .zip(bound)
+        .filter_map(|(listen, address)| listen.zip(address))
+    {
+        match listen.host.filter(|host| !host.is_unspecified()) {
+            Some(_) => tracing::info!("binding to port /{address}"),
+            None => tracing::info!("binding to port 0.0.0.0/0.0.0.0:{}", address.port()),
         }
     }
 }

@@ -1,10 +1,11 @@
 //! Runs commands from a pipe or a file, one per line.
 
-use std::io::{self, BufRead, Write};
+use std::io::{self, BufRead, Cursor, Read as _, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use zebu_proto::text::{self, Encoding, Text};
 
 use super::client::Servers;
 use super::context::{Announce, Context, Settings};
@@ -34,7 +35,8 @@ pub(super) fn run(
     let mut has_failed = false;
     let mut has_quit = false;
     let mut line = Vec::new();
-    while read_line(lines, &mut line)? {
+    let mut lines = decoded(lines).map_err(ShellError::Input)?;
+    while read_line(&mut lines, &mut line)? {
         match context.run_line(&line, &mut sink) {
             Ok(Flow::Go) if line.trim_ascii().is_empty() => {}
             Ok(Flow::Go) => last_code = 0,
@@ -62,6 +64,21 @@ pub(super) fn run(
     }))
 }
 
+/// Converts a file of commands that has a byte-order mark, is in UTF-16, or ends its lines with CR alone. Other input
+/// passes unchanged, because node data may be binary, and line by line, because its writer may wait for each result.
+fn decoded(input: &mut dyn BufRead) -> io::Result<impl BufRead> {
+    let mut head = Vec::new();
+    input.read_until(b'\n', &mut head)?;
+    let encoding = Text::decode(head.clone()).encoding;
+    if encoding == Encoding::Utf16 {
+        input.read_to_end(&mut head)?;
+    }
+    if encoding != Encoding::Utf8 || (head.contains(&b'\r') && !head.ends_with(b"\n")) {
+        head = text::decode(&head).into_bytes();
+    }
+    Ok(Cursor::new(head).chain(input))
+}
+
 /// Reads the next line and removes its line ending. Returns `false` at the end of the input.
 fn read_line(lines: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bool, ShellError> {
     line.clear();
@@ -85,4 +102,21 @@ fn announce(format: Format) -> Announce {
         // Ignore write errors. If the output stream is closed, the next command will report that.
         let _ = writeln!(io::stdout(), "{}", events::shown(event, chroot, format));
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_read_as_editors_save_them() {
+        for mut input in [
+            "\u{feff}a\r\nb\n".as_bytes(),
+            b"a\rb\r",
+            b"\xff\xfea\0\n\0b\0\n\0",
+            b"a\nb\n",
+        ] {
+            assert_eq!(io::read_to_string(decoded(&mut input).unwrap()).unwrap(), "a\nb\n");
+        }
+    }
 }

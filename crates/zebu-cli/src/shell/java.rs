@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use zebu_proto::properties;
+use zebu_proto::{properties, text};
 use zebu_server::config::{ConfigError, Place, SystemProperties, tls_of_client};
 use zebu_tls::TlsSettings;
 
@@ -29,7 +29,7 @@ pub(crate) struct JavaProperties(BTreeMap<String, (String, Place)>);
 impl JavaProperties {
     /// Adds system properties from the JVM options in this process's environment.
     pub(crate) fn add_environment(&mut self) {
-        self.add_variables(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
+        self.add_variables(|name| std::env::var_os(name).map(|value| text::decode(value.as_encoded_bytes())));
     }
 
     /// Adds system properties from the JVM options in environment variables. `variable` looks up a variable by name.
@@ -57,7 +57,7 @@ impl JavaProperties {
                 max_bytes: FILE_BYTES_MAX,
             });
         }
-        let (text, _) = properties::decode(std::fs::read(path).map_err(unreadable)?);
+        let text = text::decode(&std::fs::read(path).map_err(unreadable)?);
         let place = |line| Place::File {
             path: path.to_owned(),
             line,
@@ -115,6 +115,16 @@ impl JavaProperties {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_file_may_be_utf16() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let bytes: Vec<u8> = "\u{feff}a=grün\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
+        std::fs::write(&file, bytes).unwrap();
+        let mut java = JavaProperties::default();
+        java.add_file(file.path()).unwrap();
+        assert_eq!(java.get("a"), Some("grün"));
+    }
 
     #[test]
     fn jvm_variables_apply_as_in_zk_cli() {

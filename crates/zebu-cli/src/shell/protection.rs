@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use clap::Args;
 use thiserror::Error;
-use zebu_proto::Secret;
+use zebu_proto::{Secret, text};
 use zebu_sasl::{ClientLogin, JaasFile, KerberosSettings, LoginError, Service};
-use zebu_server::config::ConfigError;
+use zebu_server::config::{ConfigError, SystemProperties};
 use zebu_tls::{Mismatch, Password, Problem, StoreFile, TlsContext, TlsError, TlsSettings, Use};
 
 use super::client::{Login, Protection, ServerPrincipals};
@@ -206,6 +206,9 @@ impl ProtectionOptions {
                 common: principal.or_else(|| text("zookeeper.server.principal")),
                 service: text("zookeeper.sasl.client.username"),
                 realm: text("zookeeper.server.realm"),
+                keeps_aliases: java
+                    .get("zookeeper.sasl.client.canonicalize.hostname")
+                    .is_some_and(|value| !value.eq_ignore_ascii_case("true")),
             },
         }))
     }
@@ -215,14 +218,20 @@ impl ProtectionOptions {
             let password = self.password_of(user)?;
             return Ok(Some(ClientLogin::with_password(Service::Clients, user, password)));
         }
-        let named = java.get("java.security.auth.login.config").map(Path::new);
-        let Some(path) = self.jaas.as_deref().or(named) else {
+        let property = |name: &str| {
+            java.get(name)
+                .map(str::to_owned)
+                .or_else(|| SystemProperties::of_every_jvm(name))
+        };
+        let named = java.get("java.security.auth.login.config");
+        let named = named.map(|value| JaasFile::locate(value, &property));
+        let Some(path) = self.jaas.as_deref().or(named.as_deref()) else {
             return Ok(None);
         };
         if self.jaas.is_none() && java.switch("zookeeper.sasl.client")? == Some(false) {
             return Ok(None);
         }
-        let file = JaasFile::read(path, &|name| java.get(name).map(str::to_owned)).map_err(LoginError::from)?;
+        let file = JaasFile::read(path, &property).map_err(LoginError::from)?;
         let section = self.jaas_section.as_deref();
         let section = section
             .or_else(|| java.get("zookeeper.sasl.clientconfig"))
@@ -245,11 +254,11 @@ impl ProtectionOptions {
     fn password_of(&self, user: &str) -> Result<Secret, ProtectionError> {
         match &self.password_file {
             Some(path) => {
-                let text = std::fs::read_to_string(path).map_err(|source| ProtectionError::Password {
+                let bytes = std::fs::read(path).map_err(|source| ProtectionError::Password {
                     path: path.clone(),
                     source,
                 })?;
-                Ok(text.trim_end_matches(['\r', '\n']).into())
+                Ok(text::decode(&bytes).trim_end_matches('\n').into())
             }
             None => variable("ZEBU_PASSWORD").ok_or_else(|| ProtectionError::NoPassword(user.to_owned())),
         }
@@ -280,4 +289,22 @@ fn store(
 
 fn variable(name: &str) -> Option<Secret> {
     std::env::var(name).ok().map(Secret::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn password_file_is_read_as_editors_save_it() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let options = ProtectionOptions {
+            password_file: Some(file.path().to_owned()),
+            ..ProtectionOptions::default()
+        };
+        for bytes in ["\u{feff}aü\r\n".as_bytes(), b"a\xfc\r", b"\xff\xfea\0\xfc\0\r\0\n\0"] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(options.password_of("bob").unwrap().reveal(), "aü");
+        }
+    }
 }

@@ -437,8 +437,8 @@ impl Nodes<'_> {
             Members::Change { joining, leaving } => (joining, leaving, None),
             Members::All(members) => (None, None, Some(members)),
             Members::File(path) => {
-                let text = fs::read_to_string(&path).map_err(|source| ShellError::File { path, source })?;
-                (None, None, Some(members_of(&text)))
+                let bytes = fs::read(&path).map_err(|source| ShellError::File { path, source })?;
+                (None, None, Some(members_of(&zebu_proto::text::decode(&bytes))))
             }
         };
         let result = self.client.reconfig(

@@ -129,6 +129,11 @@ fn parse_server(text: &str) -> Result<Server, ServersError> {
     let (host, port) = if let Some(rest) = text.strip_prefix('[') {
         let (host, rest) = rest.split_once(']').ok_or_else(|| ServersError::Host(text.into()))?;
         (host, rest)
+    } else if let Some((host, port)) = text.rsplit_once(':')
+        && host.parse::<std::net::Ipv6Addr>().is_ok()
+    {
+        // Java prints addresses without brackets, and its client takes what follows the last colon for the port.
+        return parse_server(&format!("[{host}]:{port}"));
     } else {
         match text.find(':') {
             Some(at) => text.split_at(at),
@@ -171,6 +176,7 @@ mod tests {
         check("a:1,", "a:1", "");
         check(",a:1,, b:2,/app", "a:1,b:2/app", "/app");
         check("a:1,b/app/x", "a:1,b:2181/app/x", "/app/x");
+        check("::1:2182,0:0:0:0:0:0:0:1:7", "[::1]:2182,[0:0:0:0:0:0:0:1]:7", "");
         check("a:1/", "a:1", "");
         check("[::1]:2182,[fe80::1]", "[::1]:2182,[fe80::1]:2181", "");
     }

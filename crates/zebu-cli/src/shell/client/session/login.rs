@@ -20,8 +20,7 @@ impl Session {
             self.state.lock().login_error = Some(error.to_string());
             AttemptError::AuthFailed
         };
-        let principal = login.servers.of(server.host());
-        let mut exchange = login.user.exchange(&principal).map_err(failed)?;
+        let mut exchange = login.exchange(server.host()).map_err(failed)?;
         let mut received = Vec::new();
         loop {
             let token = match exchange.step(&received) {
