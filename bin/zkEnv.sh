@@ -9,6 +9,19 @@
 # If it is sourced, `--config DIR` is removed from the front of the caller's arguments.
 
 ZOOBINDIR="${ZOOBINDIR:-/usr/bin}"
+# shellcheck disable=SC2034 # for the sourced files
+ZOOKEEPER_PREFIX="$ZOOBINDIR/.."
+
+# Prints the command that sources file $1 of ZOOCFGDIR. A shell would lose options in a file with a byte-order mark, CR or UTF-16, so
+# such a file is converted first, if the caller is one of zebu's scripts. The caller evaluates the command, because `declare` would
+# create local variables in a function.
+zoo_source() {
+  if command -v zebu_text >/dev/null && [ "$(zebu_text "$ZOOCFGDIR/$1")" != "$(LC_ALL=C tr '\000' 0 <"$ZOOCFGDIR/$1")" ]; then
+    printf '%s\n' '. /dev/fd/9 9<<END' "\$(zebu_text \"\$ZOOCFGDIR/$1\")" END
+  else
+    printf '%s\n' ". \"\$ZOOCFGDIR/$1\""
+  fi
+}
 
 if [ $# -gt 1 ] && [ "$1" = --config ]; then
   ZOOCFGDIR="$2"
@@ -27,8 +40,7 @@ fi
 ZOOCFG="${ZOOCFG:-}"
 if [ -f "$ZOOCFGDIR/environment" ] && [ -z "${zoo_folder:-}" ]; then
   zoo_folder="$ZOOCFGDIR" zoo_config="$ZOOCFG" zoo_logs="${ZOO_LOG_DIR:-}"
-  # shellcheck source=/dev/null
-  . "$ZOOCFGDIR/environment"
+  eval "$(zoo_source environment)"
   ZOOCFG="${zoo_config:-${ZOOCFG#"$ZOOCFGDIR"/}}"
   ZOO_LOG_DIR="${zoo_logs:-${ZOO_LOG_DIR:-}}"
   ZOOCFGDIR="$zoo_folder"
@@ -36,8 +48,7 @@ if [ -f "$ZOOCFGDIR/environment" ] && [ -z "${zoo_folder:-}" ]; then
 fi
 
 if [ -f "$ZOOCFGDIR/zookeeper-env.sh" ]; then
-  # shellcheck source=/dev/null
-  . "$ZOOCFGDIR/zookeeper-env.sh"
+  eval "$(zoo_source zookeeper-env.sh)"
 fi
 
 ZOOCFG="${ZOOCFG:-zoo.cfg}"
@@ -47,8 +58,7 @@ case "$ZOOCFG" in
 esac
 
 if [ -f "$ZOOCFGDIR/java.env" ]; then
-  # shellcheck source=/dev/null
-  . "$ZOOCFGDIR/java.env"
+  eval "$(zoo_source java.env)"
 fi
 
 ZOO_LOG_DIR="${ZOO_LOG_DIR:-$ZOOBINDIR/../logs}"

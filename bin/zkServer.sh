@@ -37,10 +37,9 @@ ends_within() {
 }
 
 # Runs the server, with the arguments as prefix of the command. Monitoring and stop scripts search the process list for Java's main
-# class, so the command line contains it.
+# class, and Ambari wants it as a whole argument.
 serve() {
-  "$@" "$ZEBU" serve -D sun.java.command=org.apache.zookeeper.server.quorum.QuorumPeerMain \
-    ${log_dir:+-D "zookeeper.log.dir=$log_dir"} "$ZOOCFG"
+  "$@" "$ZEBU" serve ${log_dir:+-D "zookeeper.log.dir=$log_dir"} -D org.apache.zookeeper.server.quorum.QuorumPeerMain "$ZOOCFG"
 }
 
 # Succeeds if process $1 is a ZooKeeper server, from Java or from zebu. After a restart of the machine or container, the number in
@@ -58,13 +57,21 @@ is_server() {
   esac
 }
 
+# If the file cannot be searched, it counts as an audit trail.
+has_audit_trail() {
+  [ -f "$ZOO_DAEMON_OUT" ] || return 1
+  LC_ALL=C grep -q 'operation[="].*result[="]' "$ZOO_DAEMON_OUT"
+  [ $? != 1 ]
+}
+
 start() {
   printf 'Starting zookeeper ... '
   if [ -f "$ZOOPIDFILE" ] && is_server "$(cat "$ZOOPIDFILE")"; then
     echo "already running as process $(cat "$ZOOPIDFILE")."
     exit 1
   fi
-  if ! true >"$ZOO_DAEMON_OUT"; then
+  # Like Java's script, begin with an empty file, unless it contains an audit trail: without auditlog.file, there is no other copy.
+  if ! true >>"$ZOO_DAEMON_OUT" || ! { has_audit_trail || true >"$ZOO_DAEMON_OUT"; }; then
     echo FAILED TO START
     exit 1
   fi
@@ -106,7 +113,7 @@ stop() {
 
 # Sets `port` and `address` from this server's own line in the list of servers.
 find_in_servers() {
-  myid="$(cat "$ZOO_DATADIR/myid" 2>/dev/null)"
+  myid="$(zebu_text "$ZOO_DATADIR/myid" 2>/dev/null | sed -n '1s/[[:space:]]*//gp')"
   case "$myid" in
     '' | *[!0-9]*)
       echo "myid could not be determined, will not able to locate clientPort in the server configs."
@@ -229,6 +236,8 @@ case "$1" in
     start
     ;;
   status) status ;;
+  # Not in Java's script. These commands see the options as a shell evaluates them.
+  check-config | doctor) exec "$ZEBU" "$1" ${log_dir:+-D "zookeeper.log.dir=$log_dir"} "$ZOOCFG" "${@:3}" ;;
   version)
     # Options for clients and servers have no effect on the version, and may name files that this user cannot read.
     CLIENT_JVMFLAGS='' JVMFLAGS='' JAVA_TOOL_OPTIONS='' JDK_JAVA_OPTIONS='' _JAVA_OPTIONS='' "$ZEBU" shell --zkcli version |
@@ -236,7 +245,7 @@ case "$1" in
     ;;
   print-cmd)
     echo "SERVER_JVMFLAGS=\"$SERVER_JVMFLAGS\" JVMFLAGS=\"$JVMFLAGS\"" \
-      "\"$ZEBU\" serve ${log_dir:+-D \"zookeeper.log.dir=$log_dir\" }\"$ZOOCFG\" >\"$ZOO_DAEMON_OUT\" 2>&1 </dev/null"
+      "\"$ZEBU\" serve ${log_dir:+-D \"zookeeper.log.dir=$log_dir\" }\"$ZOOCFG\" >>\"$ZOO_DAEMON_OUT\" 2>&1 </dev/null"
     ;;
   *)
     echo "Usage: $0 [--config <conf-dir>] {start|start-foreground|stop|version|restart|status|print-cmd}" >&2

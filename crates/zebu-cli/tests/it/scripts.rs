@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use crate::serving::{Serving, serve};
+use crate::serving::{Serving, log_with, serve};
 
 /// Runs a script with `program` in place of `zebu`. `flags` is the value of JVMFLAGS.
 fn script(name: &str, arguments: &[&str], program: &Path, flags: &str) -> Output {
@@ -76,4 +76,84 @@ fn client_runs_without_the_login_of_the_server() {
     // The user explicitly requested this JAAS file with `--jaas`, so a missing file is an error.
     let output = script("zkCli.sh", &["--jaas", "/no/such/jaas.conf", "ls", "/"], program, "");
     assert_eq!(output.status.code(), Some(1), "{output:?}");
+}
+
+#[test]
+fn scripts_read_their_files_as_editors_save_them() {
+    let saves: [fn(&str) -> Vec<u8>; 6] = [
+        |text| text.into(),
+        |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        |text| text.replace('\n', "\r").into(),
+        |text| text.chars().map(|c| u8::try_from(c).unwrap()).collect(),
+        |text| {
+            format!("\u{feff}{text}")
+                .encode_utf16()
+                .flat_map(u16::to_le_bytes)
+                .collect()
+        },
+        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+    ];
+    for save in saves {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = dir.path().to_str().unwrap();
+        fs::create_dir(dir.path().join("grün")).unwrap();
+        for (name, text) in [
+            (
+                "java.env",
+                "if true; then\n declare -x JVMFLAGS=-Da=$ZOOKEEPER_PREFIX\nfi\n",
+            ),
+            ("zoo.cfg", &format!("dataDir={folder}/grün\nserver.7=a:1:2;2345\n")),
+            ("grün/myid", "7\n"),
+        ] {
+            fs::write(dir.path().join(name), save(text)).unwrap();
+        }
+        for (command, expected) in [("print-cmd", "/bin/..\" "), ("status", "Client port found: 2345.")] {
+            let output = script("zkServer.sh", &["--config", folder, command], Path::new("true"), "");
+            assert!(text(&output.stdout).contains(expected), "{output:?}");
+        }
+    }
+}
+
+/// A configuration directory for `zkServer.sh`. Dropping this value stops the server.
+struct Installation(tempfile::TempDir);
+
+impl Installation {
+    fn run(&self, command: &str) -> Output {
+        let arguments = ["--config", self.0.path().to_str().unwrap(), command];
+        script("zkServer.sh", &arguments, Path::new(env!("CARGO_BIN_EXE_zebu")), "")
+    }
+}
+
+impl Drop for Installation {
+    fn drop(&mut self) {
+        self.run("stop");
+    }
+}
+
+#[test]
+fn started_server_is_found_by_its_arguments_and_log_and_keeps_its_audit_trail() {
+    let installation = Installation(tempfile::tempdir().unwrap());
+    let file = |name| installation.0.path().join(name);
+    let settings = "clientPort=0\nclientPortAddress=127.0.0.1\nadmin.enableServer=false\n";
+    fs::write(file("zoo.cfg"), format!("{settings}dataDir={}", file("data").display())).unwrap();
+    fs::write(
+        file("java.env"),
+        "ZOO_LOG_DIR=$ZOOCFGDIR\ntrue && JVMFLAGS=-Dzookeeper.audit.enable=true",
+    )
+    .unwrap();
+    assert!(installation.run("check-config").status.success());
+    for (starts, command) in [(1, "start"), (2, "restart")] {
+        let output = installation.run(command);
+        assert!(output.status.success(), "{output:?}");
+        log_with(&file("zookeeper.out"), "operation=serverStart", starts);
+        let log = log_with(&file("zookeeper.out"), "binding to port /127.0.0.1:", starts);
+        assert!(!log.contains("QuorumPeerMain"), "{log}");
+    }
+    let pid = fs::read_to_string(file("data/zookeeper_server.pid")).unwrap();
+    let arguments = fs::read_to_string(format!("/proc/{pid}/cmdline")).unwrap();
+    let end = format!(
+        "\0org.apache.zookeeper.server.quorum.QuorumPeerMain\0{}\0",
+        file("zoo.cfg").display()
+    );
+    assert!(arguments.ends_with(&end), "{arguments:?}");
 }
