@@ -1,92 +1,119 @@
-//! Keeps a reserve of free disk space. When free space drops below the reserve, the server rejects client writes but
-//! still serves reads. This gives the operator time to free up space before a full disk stops the server.
+//! Keeps the account of free disk space: the last measurement, less what has been written or promised since.
+//! [`DiskState`] decides from this account.
 //!
-//! A separate thread (`room_thread`) measures the free space, because querying the file system can be slow. All other
-//! threads just read the latest result.
+//! Measuring can be slow, so it is left to the room thread and to threads that are about to write anyway.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::sync::OnceLock;
+use std::thread::Thread;
+use std::time::{Duration, Instant};
 
-use crate::config::Config;
+use parking_lot::Mutex;
+use zebu_node::{DiskState, Room, Shortage, Volume};
 
-/// Placeholder for a directory's free space until the first successful measurement.
-const NOT_MEASURED: u64 = u64::MAX;
+use crate::config::{Config, SnapshotCompression};
 
-/// Upper bound on the disk space that the server keeps free by default, in bytes. Even a fast disk takes a few seconds
-/// to write this much, which gives the server enough time to notice that space is low.
-const RESERVE_BYTES_MAX: u64 = 1 << 30;
-/// Interval between measurements while there is plenty of free space.
-const RELAXED: Duration = Duration::from_secs(1);
-/// Interval between measurements when the disk is getting full: free space is less than four times the amount that must
-/// be kept free.
-const ALERT: Duration = Duration::from_millis(100);
-
-/// Free and total space of a file system, in bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Space {
-    free: u64,
-    total: u64,
-}
-
-/// A directory that the server writes to.
-struct Place {
-    dir: PathBuf,
-    /// The configured reserve in bytes; `None` for the default.
-    configured: Option<u64>,
-    /// Results of the last measurement, in bytes: how much disk space is free, and how much must remain free for the
-    /// server to accept writes.
-    free: AtomicU64,
-    reserve: AtomicU64,
-}
+/// A thread that is about to write measures again if the last measurement is older than this. Other programs can fill
+/// the volume at any time.
+const FRESH: Duration = Duration::from_millis(2);
+/// Pause before the leader's tree is fetched again after it did not fit. The pause doubles up to the second value.
+const TREE_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
+/// The pause ends early when this many more bytes are free than at the last attempt.
+const TREE_RETRY_BYTES: u64 = 1 << 20;
 
 /// Free disk space in the server's directories.
 pub(crate) struct DiskRoom {
-    places: Vec<Place>,
-    /// Whether the log is on a different file system from the snapshots.
-    log_is_apart: bool,
-    is_low: AtomicBool,
+    /// `dataDir`, and `dataLogDir` if it is on another file system. Empty if `diskReserveInKb` is 0.
+    dirs: Vec<PathBuf>,
+    /// The configured reserve in bytes; `None` for the default.
+    reserve: Option<u64>,
+    retained: u64,
+    may_purge: bool,
+    account: Mutex<Account>,
+    /// The thread that purges.
+    purger: OnceLock<Thread>,
+}
+
+#[derive(Default)]
+struct Account {
+    /// One entry for each of `dirs`.
+    places: [Place; 2],
+    /// Size of the batch that the log has yet to write.
+    for_log: u64,
+    /// Expected size of the rest of the snapshot that is being written.
+    for_snapshot: Option<u64>,
+    /// Size of the tree, as [`crate::snapshots::tree_bytes`] counts it.
+    tree_bytes: u64,
+    /// `tree_bytes` at the last snapshot, and the size of that file.
+    last_snapshot: (u64, u64),
+    /// Number of snapshots that have ended since the last purge began.
+    unpurged: u64,
+    /// Size of the files that a purge keeps. Known only during a shortage, and not right after a snapshot.
+    stored_bytes: Option<u64>,
+    /// Number of snapshots during this shortage since the tree last shrank by an eighth, and the size of the tree then.
+    /// Bounds the renewals if the estimate of their effect is wrong.
+    renewed: (u64, u64),
+    shortage: Shortage,
+    unfit_tree: Option<UnfitTree>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Place {
+    /// The last measurement, when it began, and the value of `written` at that time.
+    measured: Option<(Volume, Instant, u64)>,
+    /// Bytes written since the server started.
+    written: u64,
+}
+
+/// The last failed attempt to store a leader's tree.
+#[derive(Clone, Copy)]
+struct UnfitTree {
+    at: Instant,
+    pause: Duration,
+    free: u64,
 }
 
 impl DiskRoom {
-    /// Sets up free-space monitoring for the data and log directories. Setting `diskReserveInKb` to 0 disables the
-    /// monitoring.
     pub(crate) fn new(config: &Config) -> Self {
-        let configured = config.disk_reserve_bytes;
-        let mut dirs = vec![config.data_dir.clone()];
-        if config.data_log_dir != config.data_dir {
-            dirs.push(config.data_log_dir.clone());
+        let mut dirs = vec![config.data_dir.clone(), config.data_log_dir.clone()];
+        dirs.dedup_by_key(|dir| std::fs::metadata(dir).ok().map(|metadata| metadata.dev()));
+        if config.disk_reserve_bytes == Some(0) {
+            dirs.clear();
         }
-        let place = |dir| Place {
-            dir,
-            configured,
-            free: AtomicU64::new(NOT_MEASURED),
-            reserve: AtomicU64::new(0),
-        };
+        // Guess that compression works well. A wrong guess costs one abandoned snapshot.
+        let is_plain = config.storage.snapshot_compression == SnapshotCompression::None;
         Self {
-            places: match configured {
-                Some(0) => Vec::new(),
-                _ => dirs.into_iter().map(place).collect(),
-            },
-            log_is_apart: file_system(&config.data_dir) != file_system(&config.data_log_dir),
-            is_low: AtomicBool::new(false),
+            dirs,
+            reserve: config.disk_reserve_bytes,
+            retained: config.purge.snap_retain_count.into(),
+            may_purge: config.purge.interval_ms.is_some(),
+            purger: OnceLock::new(),
+            account: Mutex::new(Account {
+                last_snapshot: (if is_plain { 1 } else { 10 }, 1),
+                ..Account::default()
+            }),
         }
+    }
+
+    // Results.
+
+    /// Returns whether free space is being measured. Setting `diskReserveInKb` to 0 turns measuring off.
+    pub(crate) const fn is_measured(&self) -> bool {
+        !self.dirs.is_empty()
     }
 
     /// Returns whether free space on any disk is below the reserve.
     pub(crate) fn is_low(&self) -> bool {
-        self.is_low.load(Ordering::Relaxed)
+        self.account.lock().shortage > Shortage::None
     }
 
     /// Returns the free space in the server's directories, in bytes. If they are on different disks, returns the
     /// smaller value. Returns `None` if measuring is turned off or has not succeeded yet.
     pub(crate) fn free_bytes(&self) -> Option<u64> {
-        self.places
-            .iter()
-            .map(Place::free)
-            .min()
-            .filter(|free| *free != NOT_MEASURED)
+        let places = self.account.lock().places;
+        let measured = places.iter().filter(|place| place.measured.is_some());
+        measured.map(|place| place.less(0).free).min()
     }
 
     /// Returns a warning for operators if a disk has less free space than its reserve.
@@ -98,91 +125,250 @@ impl DiskRoom {
         ))
     }
 
-    /// Returns whether a snapshot of this size can be written without using the disk space that is kept in reserve.
+    /// Returns whether a file of this size can be written to `dataDir` without using the reserve.
     pub(crate) fn fits(&self, bytes: u64) -> bool {
-        // Check only `dataDir`, the first entry, because snapshots are written there. The log may be on another,
-        // smaller disk.
-        let data_dir = self.places.first();
-        data_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
+        self.refresh(0);
+        self.state().data.spare() >= bytes
     }
 
-    /// Returns whether the transaction log can grow by this many bytes without using the disk space that is kept in
-    /// reserve.
+    /// Returns whether the transaction log can grow by this many bytes without using the reserve.
     pub(crate) fn log_fits(&self, bytes: u64) -> bool {
-        // The log is in the last directory: `dataLogDir`, or `dataDir` if there is no separate log directory.
-        let log_dir = self.places.last();
-        log_dir.is_none_or(|place| place.free() >= place.reserve().saturating_add(bytes))
+        self.refresh(self.log_place());
+        self.state().log().spare() >= bytes
     }
 
-    /// Returns the free space on the transaction log's disk in bytes, minus the space kept in reserve. Returns `None`
-    /// if the log shares a disk with the snapshots, or if free space is not being measured.
-    pub(crate) fn separate_log_room(&self) -> Option<u64> {
-        let place = self.places.last().filter(|_| self.log_is_apart)?;
-        Some(place.free().saturating_sub(place.reserve()))
+    /// Returns what the policy decides from.
+    pub(crate) fn state(&self) -> DiskState {
+        self.state_of(&self.account.lock())
     }
 
-    /// Returns whether free space is being measured. Setting `diskReserveInKb` to 0 turns measuring off.
-    pub(crate) const fn is_measured(&self) -> bool {
-        !self.places.is_empty()
-    }
-
-    /// Measures the free space in each directory. Returns how long to wait before the next measurement.
-    pub(crate) fn measure_disks(&self) -> Duration {
-        self.measure(space)
-    }
-
-    fn measure(&self, measure: impl Fn(&Path) -> Option<Space>) -> Duration {
-        let mut pause = RELAXED;
-        for place in &self.places {
-            // On error, keep the previous measurement. A failed disk will also show up as a failed log write.
-            let Some(space) = measure(&place.dir) else { continue };
-            let reserve = place.configured.unwrap_or_else(|| default_reserve(space.total));
-            place.free.store(space.free, Ordering::Relaxed);
-            place.reserve.store(reserve, Ordering::Relaxed);
-            if space.free / 4 < reserve {
-                pause = ALERT;
-            }
+    /// Returns the room on the disks.
+    pub(crate) fn room(&self) -> Room {
+        let account = self.account.lock();
+        let state = self.state_of(&account);
+        let is_too_early = |unfit: UnfitTree| {
+            unfit.at.elapsed() < unfit.pause && state.data.free.saturating_sub(unfit.free) < TREE_RETRY_BYTES
+        };
+        Room {
+            disk: account.shortage,
+            log_bytes: state.log_bytes(account.shortage),
+            lacks_room_for_tree: account.unfit_tree.is_some_and(is_too_early),
+            ..Room::PLENTY
         }
-        self.judge();
+    }
+
+    /// See [`DiskState::wants_renewal`].
+    pub(crate) fn wants_renewal(&self) -> bool {
+        let account = self.account.lock();
+        let stored = account
+            .stored_bytes
+            .filter(|_| account.shortage > Shortage::None && account.renewed.0 <= self.retained);
+        stored.is_some_and(|stored| self.state_of(&account).wants_renewal(stored))
+    }
+
+    // The log.
+
+    /// Sets room aside for a batch.
+    pub(crate) fn promise_to_log(&self, bytes: u64) {
+        self.change(|account| account.for_log = bytes);
+    }
+
+    /// Returns whether a batch can be written now.
+    pub(crate) fn takes_batch(&self, bytes: u64) -> bool {
+        self.refresh(self.log_place()).takes_batch(bytes)
+    }
+
+    pub(crate) fn logged(&self, bytes: u64) {
+        let mut account = self.account.lock();
+        account.for_log = 0;
+        account.places[self.log_place()].written += bytes;
+    }
+
+    // Snapshots.
+
+    /// Records the size of the tree, from which the size of the next snapshot is estimated.
+    pub(crate) fn set_tree_bytes(&self, bytes: u64) {
+        let mut account = self.account.lock();
+        account.tree_bytes = bytes;
+        let (_, before) = account.renewed;
+        if account.shortage == Shortage::None || before == 0 || bytes < before / 8 * 7 {
+            account.renewed = (0, bytes);
+        }
+    }
+
+    /// Sets room aside for a snapshot, until [`DiskRoom::snapshot_ended`].
+    pub(crate) fn promise_to_snapshot(&self) {
+        self.change(|account| account.for_snapshot = Some(account.snapshot_bytes()));
+    }
+
+    /// Counts `written` more bytes of a snapshot. Returns whether there is room for `next` further ones.
+    pub(crate) fn continues_snapshot(&self, written: u64, next: u64) -> bool {
+        self.change(|account| {
+            account.places[0].written += written;
+            account.for_snapshot = account.for_snapshot.map(|rest| rest.saturating_sub(written));
+        });
+        self.refresh(0).continues_snapshot(next)
+    }
+
+    /// Records the size that the snapshot of a tree of `tree_bytes` has, or would at least have had.
+    pub(crate) fn learn_snapshot_size(&self, tree_bytes: u64, file_bytes: u64) {
+        // The snapshot of a small tree is mostly headers and sessions, and says little about a larger one.
+        if tree_bytes < 1 << 20 && file_bytes < 1 << 20 {
+            return;
+        }
+        self.account.lock().last_snapshot = (tree_bytes.max(1), file_bytes);
+    }
+
+    pub(crate) fn snapshot_ended(&self) {
+        self.change(|account| {
+            account.unpurged += 1;
+            account.renewed.0 += 1;
+            (account.for_snapshot, account.stored_bytes) = (None, None);
+        });
+        if let Some(purger) = self.purger.get() {
+            purger.unpark();
+        }
+    }
+
+    pub(crate) fn wake_after_snapshots(&self, purger: Thread) {
+        let _ = self.purger.set(purger);
+    }
+
+    /// Returns whether a snapshot has ended since the last purge, and the policy does not let the next purge wait.
+    pub(crate) fn wants_purge(&self) -> bool {
+        let account = self.account.lock();
+        account.unpurged > 0 && self.state_of(&account).wants_purge()
+    }
+
+    /// Runs a purge, and measures the result before anything is refused.
+    pub(crate) fn purge_with(&self, purge: impl FnOnce()) {
+        let before = self.account.lock().unpurged;
+        purge();
+        self.measure_all();
+        self.change(|account| account.unpurged -= before);
+    }
+
+    pub(crate) fn set_stored_bytes(&self, bytes: Option<u64>) {
+        self.account.lock().stored_bytes = bytes;
+    }
+
+    // The leader's tree.
+
+    /// Records that the leader's tree could not be stored. Returns the pause before the next attempt.
+    pub(crate) fn tree_did_not_fit(&self) -> Duration {
+        self.measure_all();
+        let mut account = self.account.lock();
+        let [first, longest] = TREE_PAUSES;
+        let pause = account.unfit_tree.map_or(first, |unfit| longest.min(unfit.pause * 2));
+        account.unfit_tree = Some(UnfitTree {
+            at: Instant::now(),
+            pause,
+            free: account.places[0].less(0).free,
+        });
         pause
     }
 
-    /// Decides whether the disk is nearly full, and logs any change. The disk enters that state when free space drops
-    /// below the reserve, and leaves it only at 125% of the reserve. The gap keeps the state from flapping whenever a
-    /// small file is created or deleted.
-    fn judge(&self) {
-        let was_low = self.is_low();
-        let lacks_room = |place: &&Place| {
-            let reserve = place.reserve();
-            let wanted = if was_low {
-                reserve.saturating_add(reserve / 4)
-            } else {
-                reserve
-            };
-            place.free() < wanted
-        };
-        let low = self.places.iter().find(lacks_room);
-        self.is_low.store(low.is_some(), Ordering::Relaxed);
-        match low {
-            Some(place) if !was_low => tracing::error!(
-                dir = %place.dir.display(),
-                free_bytes = place.free(),
-                reserve_bytes = place.reserve(),
-                "the disk is nearly full: clients can read, but writes are refused while this server is the leader or standalone, until space is freed (diskReserveInKb)"
-            ),
-            None if was_low => tracing::info!("the disk has room again: clients can write"),
-            _ => {}
+    pub(crate) fn tree_did_fit(&self) {
+        self.account.lock().unfit_tree = None;
+    }
+
+    // Measurements.
+
+    pub(crate) fn measure_all(&self) {
+        (0..self.dirs.len()).for_each(|place| self.measure(place));
+    }
+
+    /// Returns a volume as it is now, without regard to promises.
+    fn refresh(&self, place: usize) -> Volume {
+        let known = self.account.lock().places[place];
+        if !self.is_measured() || known.measured.is_some_and(|(_, at, _)| at.elapsed() < FRESH) {
+            return known.less(0);
         }
+        self.measure(place);
+        self.account.lock().places[place].less(0)
+    }
+
+    fn measure(&self, place: usize) {
+        let (began, written) = (Instant::now(), self.account.lock().places[place].written);
+        // On error, keep the previous measurement. A failed disk will also show up as a failed log write.
+        let Some(volume) = volume(&self.dirs[place], self.reserve) else {
+            return;
+        };
+        self.change(|account| {
+            let measured = &mut account.places[place].measured;
+            if measured.is_none_or(|(_, at, _)| at <= began) {
+                *measured = Some((volume, began, written));
+            }
+        });
+    }
+
+    /// Changes the account, and logs if that changes the shortage.
+    fn change(&self, change: impl FnOnce(&mut Account)) {
+        let mut account = self.account.lock();
+        change(&mut account);
+        let (state, before) = (self.state_of(&account), account.shortage);
+        let shortage = state.shortage(before);
+        account.shortage = shortage;
+        drop(account);
+        if shortage == before {
+            return;
+        }
+        let (dir, volume) = match (state.data.spare(), state.data.free) < (state.log().spare(), state.log().free) {
+            true => (self.dirs[0].display(), state.data),
+            false => (self.dirs[self.log_place()].display(), state.log()),
+        };
+        let (free_bytes, reserve_bytes) = (volume.free, volume.reserve);
+        match shortage {
+            Shortage::None | Shortage::Memory => tracing::info!("the disk has room again: clients can write"),
+            Shortage::Disk => tracing::error!(
+                %dir,
+                free_bytes,
+                reserve_bytes,
+                "the disk is nearly full: clients can read and delete, but other writes are refused unless a quorum of other servers has room; free space, for example with `zebu purge` (diskReserveInKb)"
+            ),
+            Shortage::Exhausted => tracing::error!(
+                %dir,
+                free_bytes,
+                "the disk is full: this server cannot log deletes or new sessions either, and waits; free space, for example with `zebu purge`"
+            ),
+        }
+    }
+
+    fn state_of(&self, account: &Account) -> DiskState {
+        let ([data, log], for_snapshot) = (&account.places, account.for_snapshot.unwrap_or(0));
+        let is_apart = self.log_place() > 0;
+        DiskState {
+            data: data.less(for_snapshot + if is_apart { 0 } else { account.for_log }),
+            log_apart: is_apart.then(|| log.less(account.for_log)),
+            snapshot_bytes: account.snapshot_bytes(),
+            retained: self.retained,
+            may_purge: self.may_purge,
+            has_unpurged: account.unpurged > 0 || account.for_snapshot.is_some(),
+        }
+    }
+
+    const fn log_place(&self) -> usize {
+        self.dirs.len().saturating_sub(1)
+    }
+}
+
+impl Account {
+    /// Estimates the size of the next snapshot from the last one, which shows the effect of compression and ACLs.
+    fn snapshot_bytes(&self) -> u64 {
+        let (tree, file) = self.last_snapshot;
+        let scaled = u128::from(self.tree_bytes) * u128::from(file) / u128::from(tree);
+        let grown = file + self.tree_bytes.saturating_sub(tree);
+        u64::try_from(scaled).map_or(grown, |scaled| scaled.min(grown))
     }
 }
 
 impl Place {
-    fn free(&self) -> u64 {
-        self.free.load(Ordering::Relaxed)
-    }
-
-    fn reserve(&self) -> u64 {
-        self.reserve.load(Ordering::Relaxed)
+    /// Returns the volume as it will be when `promised` more bytes have been written.
+    fn less(&self, promised: u64) -> Volume {
+        self.measured.map_or(Volume::ENDLESS, |(volume, _, written)| Volume {
+            free: volume.free.saturating_sub(self.written - written + promised),
+            ..volume
+        })
     }
 }
 
@@ -190,140 +376,93 @@ impl Place {
 /// while free space is below this reserve.
 #[must_use]
 pub fn disk_reserve_bytes(config: &Config, total_bytes: u64) -> u64 {
-    config
-        .disk_reserve_bytes
-        .unwrap_or_else(|| default_reserve(total_bytes))
+    let default = || Volume::default_reserve(total_bytes);
+    config.disk_reserve_bytes.unwrap_or_else(default)
 }
 
-/// Returns the default reserve for a file system of this size: 2 %, but at least 64 MiB and at most 1 GiB. On very
-/// small file systems, the reserve is a tenth of the size.
-fn default_reserve(total: u64) -> u64 {
-    (total / 50).clamp(64 << 20, RESERVE_BYTES_MAX).min(total / 10)
-}
-
-/// Returns the device number of the file system that contains `dir`.
-fn file_system(dir: &Path) -> Option<u64> {
-    std::fs::metadata(dir).ok().map(|metadata| metadata.dev())
-}
-
-fn space(dir: &Path) -> Option<Space> {
-    let stat = rustix::fs::statvfs(dir).ok()?;
-    Some(Space {
+/// Measures the file system of `dir`. Returns `None` if it reports no size, as ramfs and some network file systems do.
+fn volume(dir: &Path, reserve: Option<u64>) -> Option<Volume> {
+    let stat = rustix::fs::statvfs(dir).ok().filter(|stat| stat.f_blocks > 0)?;
+    let total = stat.f_blocks.saturating_mul(stat.f_frsize);
+    Some(Volume {
         // Do not use `f_bfree`, which includes blocks that are reserved for the superuser.
         free: stat.f_bavail.saturating_mul(stat.f_frsize),
-        total: stat.f_blocks.saturating_mul(stat.f_frsize),
+        total,
+        reserve: reserve.unwrap_or_else(|| Volume::default_reserve(total)),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc::sync_channel;
-
     use super::*;
-    use crate::Server;
-    use crate::events::NodeEvent;
-    use crate::stalled_tests::support::{Client, create, op, path, until};
 
     const MIB: u64 = 1 << 20;
-    const NOT_READ_ONLY: i32 = -119;
 
-    fn room(reserve: Option<u64>) -> DiskRoom {
-        let mut config = Config::for_test(Path::new("/data"));
-        config.disk_reserve_bytes = reserve;
-        DiskRoom::new(&config)
+    /// Returns the account of volumes with this many MiB free, and a reserve of 10 MiB.
+    fn room(free: &[u64]) -> DiskRoom {
+        let mut room = DiskRoom::new(&Config::for_test(Path::new("/none")));
+        room.dirs = vec!["/none".into(); free.len()];
+        set_free(&room, free);
+        room
+    }
+
+    fn set_free(room: &DiskRoom, free: &[u64]) {
+        room.change(|account| {
+            for (place, free) in account.places.iter_mut().zip(free) {
+                let (free, total, reserve) = (free * MIB, 100 * MIB, 10 * MIB);
+                place.measured = Some((Volume { free, total, reserve }, Instant::now(), place.written));
+            }
+        });
     }
 
     #[test]
-    fn free_space_must_exceed_the_reserve_by_a_quarter_to_recover() {
-        let room = room(Some(100 * MIB));
-        let is_low_with = |free| {
-            room.measure(|_| {
-                Some(Space {
-                    free: free * MIB,
-                    total: 1000 * MIB,
-                })
-            });
-            room.is_low()
-        };
-        let seen: Vec<bool> = [500, 100, 99, 100, 124, 125, 100].map(is_low_with).into();
-        assert_eq!(seen, [false, false, true, true, true, false, false]);
-        assert!(room.fits(0) && !room.fits(1));
-        assert_eq!(room.warning(), None);
-        assert!(is_low_with(50));
-        let warning = room.warning().unwrap();
-        assert!(
-            warning.starts_with("the disk is nearly full (50 MiB free)"),
-            "{warning}"
-        );
+    fn writes_and_promises_count_before_the_next_measurement() {
+        let room = room(&[30]);
+        room.promise_to_log(5 * MIB);
+        assert_eq!(room.room().log_bytes, 15 * MIB);
+        room.logged(5 * MIB);
+        room.set_tree_bytes(10 * MIB);
+        room.promise_to_snapshot();
+        assert!(room.continues_snapshot(4 * MIB, 0));
+        assert_eq!((room.room().log_bytes, room.warning()), (5 * MIB, None));
+        room.promise_to_log(6 * MIB);
+        assert!(room.warning().unwrap().starts_with("the disk is nearly full"));
     }
 
     #[test]
     fn snapshot_needs_no_room_on_the_disk_of_the_log() {
-        let mut config = Config::for_test(Path::new("/data"));
-        config.data_log_dir = PathBuf::from("/log");
-        config.disk_reserve_bytes = Some(MIB);
-        let mut room = DiskRoom::new(&config);
-        room.measure(|path| {
-            let free = if path.starts_with("/log") { 2 } else { 10 };
-            Some(Space {
-                free: free * MIB,
-                total: 100 * MIB,
-            })
-        });
-        assert!(room.fits(9 * MIB) && !room.fits(10 * MIB));
-        assert!(room.log_fits(MIB) && !room.log_fits(2 * MIB));
-        assert_eq!(room.separate_log_room(), None, "both directories are on one disk");
-        room.log_is_apart = true;
-        assert_eq!(room.separate_log_room(), Some(MIB));
+        let room = room(&[50, 12]);
+        room.set_tree_bytes(30 * MIB);
+        room.promise_to_snapshot();
+        assert!(room.fits(10 * MIB) && !room.fits(11 * MIB));
+        assert!(room.log_fits(2 * MIB) && !room.log_fits(3 * MIB));
     }
 
     #[test]
-    fn default_reserve_depends_on_the_size_of_the_file_system() {
-        for (total, reserve) in [(100, 10), (1000, 64), (10_000, 200), (1_000_000, 1024)] {
-            assert_eq!(default_reserve(total * MIB), reserve * MIB, "{total}");
+    fn size_of_a_snapshot_is_estimated_from_the_last_one() {
+        let room = room(&[50]);
+        room.set_tree_bytes(2000 * MIB);
+        for (tree, file, expected) in [(1000, 100, 200), (10, 500, 2490), (4000, 4400, 2200)] {
+            room.learn_snapshot_size(tree * MIB, file * MIB);
+            assert_eq!(room.state().snapshot_bytes, expected * MIB);
         }
+    }
+
+    #[test]
+    fn tree_that_did_not_fit_is_fetched_again_after_a_pause_or_with_more_room() {
+        let room = room(&[20]);
+        let pauses = [(); 6].map(|()| room.tree_did_not_fit().as_secs());
+        assert_eq!(pauses, [5, 10, 20, 40, 60, 60]);
+        assert!(!room.room().may_join());
+        set_free(&room, &[22]);
+        assert!(room.room().may_join());
     }
 
     #[test]
     fn free_space_of_a_directory_is_known() {
         let dir = tempfile::tempdir().unwrap();
-        let space = space(dir.path()).unwrap();
-        assert!(space.total > 0 && space.free <= space.total, "{space:?}");
-        assert_eq!(super::space(&dir.path().join("none")), None);
-    }
-
-    #[test]
-    fn server_on_a_nearly_full_disk_serves_reads_and_takes_writes_again_later() {
-        let dir = tempfile::tempdir().unwrap();
-        let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let address = server.client_address();
-        let mut client = Client::new(address, 30_000);
-        client.create("/a", b"", 0);
-        let set_low = |is_low| {
-            server.shared.disk_room.is_low.store(is_low, Ordering::Relaxed);
-            let (done, is_done) = sync_channel(1);
-            // Wait until the node thread has seen the new value of `is_low`, which it checks after each batch of
-            // events. This takes two round trips to the thread: the second reply proves that the batch containing the
-            // first event has ended.
-            for _ in 0..2 {
-                let done = done.clone();
-                server
-                    .shared
-                    .queue
-                    .push(NodeEvent::Inspect(Box::new(move |_| done.send(()).unwrap())));
-                is_done.recv().unwrap();
-            }
-        };
-        set_low(true);
-        assert_eq!(client.call(op::CREATE, &create("/b", b"", 0)).err, NOT_READ_ONLY);
-        assert_eq!(client.call(op::EXISTS, &path("/a")).err, 0);
-        assert_eq!(client.call(op::SYNC, &path("/a")).err, 0);
-        // Sessions can still be opened and closed.
-        let mut other = Client::new(address, 30_000);
-        assert_eq!(other.call(op::CLOSE_SESSION, b"").err, 0);
-        set_low(false);
-        until("clients can write again", || {
-            client.call(op::CREATE, &create("/b", b"", 0)).err == 0
-        });
+        let found = volume(dir.path(), None).unwrap();
+        assert!(found.total > 0 && found.free <= found.total, "{found:?}");
+        assert_eq!(volume(&dir.path().join("none"), None), None);
     }
 }

@@ -71,6 +71,7 @@ mod links;
 mod listeners;
 mod log_thread;
 mod long_lists;
+mod memory_limit;
 mod metrics;
 mod node_start;
 mod node_thread;

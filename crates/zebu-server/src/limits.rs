@@ -6,15 +6,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use zebu_node::MemoryShares;
 
 use crate::config;
 
-/// Soft limit on the total size of the requests in flight, counting an overhead of [`REQUEST_BYTES`] per request. Above
-/// it, the server stops reading from connections that already have a request in flight.
-const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
-/// Hard limit on the total size of the requests in flight. When it is exceeded, the server stops reading from all
-/// connections.
-const IN_FLIGHT_BYTES_HARD_MAX: usize = 256 << 20;
+/// Limit on the total size of the requests in flight, counting an overhead of [`REQUEST_BYTES`] per request. Above a
+/// quarter of it, a connection can have only one batch in flight, and above three quarters one request. At the limit,
+/// the server reads from no connection.
+const IN_FLIGHT_BYTES_MAX: usize = 256 << 20;
+/// Number of requests that an idle connection may submit together above `globalOutstandingLimit`. Larger batches save
+/// no further work.
+const BATCH_REQUESTS: usize = 128;
 /// Memory overhead counted for each pending request, in bytes. It covers the request's queue entry, transaction and log
 /// record. A request frame can be as small as 8 bytes, so frame sizes alone would badly underestimate memory use.
 const REQUEST_BYTES: usize = 512;
@@ -28,9 +30,6 @@ const UNSENT_BYTES_TOTAL_MAX: usize = 256 << 20;
 /// (at most [`UNSENT_BYTES_MAX_UNDER_PRESSURE`]). Meanwhile, the server frees memory by disconnecting clients that have
 /// stopped reading.
 const UNSENT_BYTES_TOTAL_HARD_MAX: usize = 384 << 20;
-/// In the check against [`UNSENT_BYTES_TOTAL_HARD_MAX`], a single reply counts as at most this many bytes. Otherwise, a
-/// huge reply could never pass the check, and would never be sent.
-const REPLY_BYTES_ROOM_MAX: usize = 320 << 20;
 /// A connection's unsent bytes count toward the server-wide total only if they exceed this threshold, which is rare.
 const UNSENT_BYTES_COUNTED_MIN: usize = UNSENT_BYTES_MAX_UNDER_PRESSURE;
 /// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. The server
@@ -54,13 +53,13 @@ pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
 /// Memory for large frames is reserved in multiples of this size.
 const ROOM_UNIT: usize = 1 << 10;
 
-/// Memory budget for read-ahead, that is, for buffering requests that cannot be handled yet. Once the unhandled
-/// requests of all connections exceed this size, the server stops reading ahead.
-const PARTIAL_BYTES_GATHERED_MAX: usize = PARTIAL_BYTES_TOTAL_MAX / 4;
-
 /// Tracks the memory held by all connections, and decides whether they may use more.
 pub(crate) struct Limits {
     requests_max: usize,
+    in_flight_bytes_max: usize,
+    unsent_bytes_max: usize,
+    unsent_bytes_hard_max: usize,
+    partial_bytes_max: usize,
     /// Server-wide maximum number of requests in flight (`request_throttle_max_requests`). Once it is reached, every
     /// connection has to wait, even those with no request in flight.
     throttle_max: Option<usize>,
@@ -100,6 +99,10 @@ impl Limits {
     pub(crate) fn new(limits: &config::Limits, throttle: &config::RequestThrottle) -> Self {
         Self {
             requests_max: (limits.global_outstanding_limit as usize).max(1),
+            in_flight_bytes_max: IN_FLIGHT_BYTES_MAX,
+            unsent_bytes_max: UNSENT_BYTES_TOTAL_MAX,
+            unsent_bytes_hard_max: UNSENT_BYTES_TOTAL_HARD_MAX,
+            partial_bytes_max: PARTIAL_BYTES_TOTAL_MAX,
             throttle_max: throttle.max_requests.map(|max| max.get() as usize),
             stall: Duration::from_millis(u64::from(throttle.stall_time_ms).max(1)),
             large: LargeRequests::new(&limits.large_requests),
@@ -112,6 +115,20 @@ impl Limits {
             frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
             waiters: AtomicUsize::new(0),
             below: Notify::new(),
+        }
+    }
+
+    /// Lowers the bounds to parts of a memory limit.
+    pub(crate) fn within(self, memory: MemoryShares) -> Self {
+        let partial_bytes_max = memory.buffer(PARTIAL_BYTES_TOTAL_MAX, 32);
+        Self {
+            // A request is copied several times on its way, and a leader also holds the requests of its learners.
+            in_flight_bytes_max: memory.buffer(IN_FLIGHT_BYTES_MAX, 64),
+            unsent_bytes_max: memory.buffer(UNSENT_BYTES_TOTAL_MAX, 18),
+            unsent_bytes_hard_max: memory.buffer(UNSENT_BYTES_TOTAL_HARD_MAX, 12),
+            partial_bytes_max,
+            frames: Arc::new(FrameRoom::new(partial_bytes_max)),
+            ..self
         }
     }
 
@@ -153,9 +170,19 @@ impl Limits {
             return false;
         }
         if outstanding == 0 {
-            return bytes < IN_FLIGHT_BYTES_HARD_MAX;
+            return bytes < self.in_flight_bytes_max;
         }
-        self.requests.load(Ordering::Relaxed) < self.requests_max && bytes < IN_FLIGHT_BYTES_MAX
+        self.requests.load(Ordering::Relaxed) < self.requests_max && bytes < self.in_flight_bytes_max / 4
+    }
+
+    /// Returns how many requests a connection that [may submit](Self::may_submit) may submit together.
+    pub(crate) fn batch_max(&self) -> usize {
+        let by_count = self
+            .requests_max
+            .saturating_sub(self.outstanding())
+            .max(BATCH_REQUESTS.min(self.requests_max));
+        let bytes_left = (self.in_flight_bytes_max / 4 * 3).saturating_sub(self.request_bytes.load(Ordering::Relaxed));
+        by_count.min(bytes_left / REQUEST_BYTES).max(1)
     }
 
     /// Returns how many more requests fit under the server-wide limit on requests in flight. `gathered` is the number
@@ -197,7 +224,7 @@ impl Limits {
     /// Returns whether unsent replies reference a large amount of node data in the tree. Such references can become
     /// costly: if a node is overwritten, they keep its old data in memory.
     pub(crate) fn shares_much(&self) -> bool {
-        self.shared_bytes.load(Ordering::Relaxed) > UNSENT_BYTES_TOTAL_MAX / 2
+        self.shared_bytes.load(Ordering::Relaxed) > self.unsent_bytes_max / 2
     }
 
     /// Records the size of the old node data that is kept in memory only because unsent replies still reference it.
@@ -213,7 +240,7 @@ impl Limits {
     /// Returns the amount by which the total size of unsent replies exceeds [`UNSENT_BYTES_TOTAL_MAX`], or 0 if it does
     /// not.
     pub(crate) fn unsent_excess(&self) -> usize {
-        self.unsent_total().saturating_sub(UNSENT_BYTES_TOTAL_MAX)
+        self.unsent_total().saturating_sub(self.unsent_bytes_max)
     }
 
     /// Returns whether unsent replies use so much memory that stalled connections have to be closed.
@@ -224,8 +251,9 @@ impl Limits {
     /// Returns whether there is enough memory to queue a reply of the given size in bytes. The size must exclude node
     /// data that the reply only references, because a reference takes almost no memory.
     pub(crate) fn may_keep(&self, reply: usize) -> bool {
+        // A huge reply does not count in full, or it could never be sent.
         reply <= UNSENT_BYTES_MAX_UNDER_PRESSURE
-            || self.unsent_total() + reply.min(REPLY_BYTES_ROOM_MAX) <= UNSENT_BYTES_TOTAL_HARD_MAX
+            || self.unsent_total() + reply.min(self.unsent_bytes_hard_max / 6 * 5) <= self.unsent_bytes_hard_max
     }
 
     /// Returns whether the server may handle more requests from a connection that has this many unsent bytes.
@@ -242,18 +270,18 @@ impl Limits {
     /// output, not counting node data shared with the tree.
     pub(crate) fn is_hopeless(&self, copied: usize) -> bool {
         copied > UNSENT_BYTES_HARD_MAX
-            || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > UNSENT_BYTES_TOTAL_HARD_MAX)
+            || (copied > UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE && self.unsent_total() > self.unsent_bytes_hard_max)
     }
 
     /// Returns whether buffered requests are using too much memory. If so, the server must read as little as possible
     /// from its sockets.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.partial_bytes.load(Ordering::Relaxed) > PARTIAL_BYTES_TOTAL_MAX / 2
+        self.partial_bytes.load(Ordering::Relaxed) > self.partial_bytes_max / 2
     }
 
     /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.
     pub(crate) fn may_gather(&self) -> bool {
-        self.partial_bytes.load(Ordering::Relaxed) <= PARTIAL_BYTES_GATHERED_MAX
+        self.partial_bytes.load(Ordering::Relaxed) <= self.partial_bytes_max / 4
     }
 
     /// Updates the recorded size of a connection's unhandled requests from `before` to `after` bytes.
@@ -550,6 +578,25 @@ mod tests {
         assert!(!limits.may_submit(0), "no connection may submit");
         limits.finish(600_000, 4_800_000);
         assert!(limits.may_submit(1));
+    }
+
+    #[test]
+    fn above_the_outstanding_limit_each_connection_has_one_small_batch() {
+        let in_flight = |memory| {
+            let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default()).within(memory);
+            for _ in 0..100 {
+                let mut own = 0;
+                while limits.may_submit(own) {
+                    let batch = limits.batch_max();
+                    limits.submit(batch, 100 * batch);
+                    own += batch;
+                }
+                assert!(own > 0, "every connection is served");
+            }
+            limits.held()
+        };
+        assert_eq!(in_flight(MemoryShares::UNLIMITED).requests, 1000 + 99 * BATCH_REQUESTS);
+        assert!(in_flight(MemoryShares::of(256 << 20)).request_bytes < 4 << 20);
     }
 
     #[test]

@@ -17,6 +17,9 @@ use crate::shared::Shared;
 use crate::stats::Collected;
 use crate::thread::guarded;
 
+/// How often a batch that does not fit checks the disk again.
+const ROOM_INTERVAL: Duration = Duration::from_millis(20);
+
 /// Writer for the current log file; `None` while log files are being truncated or replaced.
 type Writer = Arc<Mutex<Option<LogWriter>>>;
 
@@ -92,6 +95,11 @@ impl Log {
         self.shared.log_bytes.load(Ordering::Relaxed)
     }
 
+    /// Returns whether the log thread has exited, and so will report no further batch as durable.
+    pub(crate) fn has_ended(&self) -> bool {
+        self.thread.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
     /// Waits for the log thread to exit.
     pub(crate) fn stop(&mut self) {
         self.batches = None;
@@ -104,11 +112,25 @@ impl Log {
 
 fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<LogBatch>) {
     while let Ok(batch) = batches.recv() {
-        if flush(shared, writer, &batch).is_none() {
+        if !wait_for_room(shared, &batch) || flush(shared, writer, &batch).is_none() {
             return;
         }
         shared.queue.push_or_handle(batch.len(), NodeEvent::Logged(batch));
     }
+}
+
+/// Waits until the disk has room for a batch, because a failed write would end the server. Returns `false` if the server
+/// stops meanwhile. Dropping the batch is then as safe as a crash: this server has acknowledged none of it.
+fn wait_for_room(shared: &Shared, batch: &LogBatch) -> bool {
+    let mut waiting = None;
+    while !shared.disk_room.takes_batch(batch.disk_bytes()) {
+        if shared.is_stopping() {
+            return false;
+        }
+        waiting.get_or_insert_with(|| activity::during(Activity::WriteLog));
+        std::thread::sleep(ROOM_INTERVAL);
+    }
+    true
 }
 
 fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -> Option<FlushTime> {
@@ -132,6 +154,7 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
     match written {
         Ok(()) => {
             shared.log_bytes.fetch_add(batch.byte_len() as u64, Ordering::Relaxed);
+            shared.disk_room.logged(batch.disk_bytes());
             sizes.report(writes);
             log.flush_us
                 .add(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX), 1);

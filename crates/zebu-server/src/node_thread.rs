@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use zebu_node::{
-    Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Punctuality, Replica, RestoreStep, Stopped, WatchTable,
+    Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Punctuality, Replica, RestoreStep, Room, Stopped,
+    WatchTable,
 };
 use zebu_proto::{Millis, Zxid};
 use zebu_tree::Tree;
@@ -222,7 +223,7 @@ fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEv
     } else {
         driver.host().snapshots.give_up();
     }
-    if shared.snapshot_requests.is_any() && driver.may_snapshot() {
+    if driver.may_snapshot() {
         driver.host().take_snapshot();
     }
     let node = driver.node();
@@ -242,6 +243,9 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     let deadline = shared.clock.mono().plus(HANDOVER_MS_MAX);
     driver.begin_to_end()?;
     while shared.queue.has_client_events() || !driver.is_finished(shared.clock.mono() >= deadline) {
+        if driver.host().log.has_ended() {
+            return Err(Stopped);
+        }
         shared.queue.take(&mut events, Duration::from_millis(100));
         handle_all(shared, driver, &mut events)?;
     }
@@ -358,7 +362,6 @@ impl Driver for Alone {
 
     fn turn(&mut self) -> Result<(), Stopped> {
         let (node, host) = (&mut self.node, &mut self.host);
-        node.refuse_writes(!host.has_room());
         let (due, now) = (self.next_expiry, host.mono());
         let late_ms = u64::from(host.shared.config.tick_time_ms);
         if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
@@ -424,6 +427,9 @@ pub(crate) struct ServerHost {
 impl ServerHost {
     pub(crate) fn new(shared: Arc<Shared>, log: Log, snapshots: Snapshots) -> Self {
         warn_of_odd_nodes(shared.replica.read().tree());
+        shared
+            .disk_room
+            .set_tree_bytes(snapshots::tree_bytes(shared.replica.read().tree()));
         Self {
             replies: Replies::new(&shared),
             times: NodeTimes::new(shared.clock.now()),
@@ -448,18 +454,16 @@ impl ServerHost {
     /// Begins a snapshot if one is due or requested. Call this only if [`Driver::may_snapshot`] returns `true`.
     pub(crate) fn take_snapshot(&mut self) {
         let (count, log_bytes) = (self.applied_count, self.log.bytes());
-        let tree_bytes = || snapshots::tree_bytes(self.shared.replica.read().tree());
         let request = self.shared.snapshot_requests.take();
-        let log_room = self.shared.disk_room.separate_log_room();
-        if request.is_none() && !self.snapshots.is_due(count, log_bytes, tree_bytes, log_room) {
+        let disks = self.shared.disk_room.state();
+        let is_due = || {
+            self.snapshots.is_due(count, log_bytes, &disks) || self.wants_renewal() && self.snapshots.has_news(count)
+        };
+        if request.is_none() && !is_due() {
             return;
         }
-        let bytes = tree_bytes();
-        if !self.shared.disk_room.fits(bytes) {
-            // Skip a snapshot that does not fit on the disk: writing it would stop the server, whereas skipping it only
-            // makes the log longer.
-            tracing::warn!(bytes, "a snapshot is due, but the disk has no room for it");
-            return self.snapshots.leave_out([count, log_bytes], request);
+        if !disks.data.takes_snapshot(disks.snapshot_bytes) {
+            return self.snapshots.wait_for_room(disks.snapshot_bytes, request);
         }
         let is_begun = {
             let mut replica = self.shared.replica.write();
@@ -470,6 +474,10 @@ impl ServerHost {
         if !is_begun {
             tracing::warn!("snapshot skipped: two earlier snapshots are still pending");
         }
+    }
+
+    fn wants_renewal(&self) -> bool {
+        self.snapshots.is_idle() && self.shared.disk_room.wants_renewal()
     }
 
     /// Counts and logs cases where this server's tree differs from the leader's at the same transaction.
@@ -525,7 +533,13 @@ impl Host for ServerHost {
         };
         self.times.waited_for_readers(&self.shared.stats, waited_since);
         let mut watches = self.shared.watches.0.lock();
-        act(&mut replica, &mut watches, &mut self.replies)
+        let result = act(&mut replica, &mut watches, &mut self.replies);
+        let tree_bytes = snapshots::tree_bytes(replica.tree());
+        let in_memory = (replica.tree().memory_bytes(), watches.memory_bytes());
+        drop((watches, replica));
+        self.shared.disk_room.set_tree_bytes(tree_bytes);
+        self.shared.memory.update(|used| (used.tree, used.watches) = in_memory);
+        result
     }
 
     /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
@@ -538,7 +552,9 @@ impl Host for ServerHost {
             return Err(Stopped);
         }
         self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
-        if self.log_is_elsewhere || !self.shared.queue.is_empty() {
+        let (disks, bytes) = (&self.shared.disk_room, batch.disk_bytes());
+        disks.promise_to_log(bytes);
+        if self.log_is_elsewhere || !self.shared.queue.is_empty() || !disks.takes_batch(bytes) {
             self.log.hand_over(batch);
             return Ok(None);
         }
@@ -562,8 +578,12 @@ impl Host for ServerHost {
         Ok(())
     }
 
-    fn has_room(&self) -> bool {
-        !self.shared.disk_room.is_low()
+    fn room(&self) -> Room {
+        Room {
+            lacks_memory: self.shared.memory.is_short(),
+            wants_txn: !self.snapshots.has_news(self.applied_count) && self.wants_renewal(),
+            ..self.shared.disk_room.room()
+        }
     }
 
     fn forget_watches(&mut self, conn: ConnId) {

@@ -366,7 +366,7 @@ impl Turn<'_> {
                         is_unfinished = true;
                         break;
                     }
-                    After::Open
+                    resumed.after()
                 }
                 None => replica.read(watches, &reader, xid, op, body, &mut queue.rope),
                 Some(path) => {
@@ -490,7 +490,8 @@ impl Turn<'_> {
         // requests usually have similar sizes, so the batch rarely needs to be reallocated.
         let expected = bytes.len().min(RESERVED_BYTES_MAX) / frame.whole.len();
         let room = self.shared.limits.room(self.submitted.len());
-        self.submitted.reserve(&frame, expected.min(room));
+        let batch_max = self.shared.limits.batch_max();
+        self.submitted.reserve(&frame, expected.min(room).min(batch_max));
         let mut used = 0;
         let mut flow = Flow::Read;
         loop {
@@ -502,6 +503,10 @@ impl Turn<'_> {
             used += frame.whole.len();
             self.submitted.push(&frame);
             self.state.node_lists_bytes += list_bytes;
+            if self.submitted.len() >= batch_max {
+                self.submit();
+                break;
+            }
             let next = self
                 .next(&bytes[used..])
                 .filter(|next| !proves_identity(next.op) && self.shared.limits.room(self.submitted.len()) > 0);

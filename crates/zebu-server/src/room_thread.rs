@@ -1,44 +1,46 @@
-//! The thread that measures free space on the server's disks.
+//! The thread that measures free disk space and memory, and removes old files.
 
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
-use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
+use crate::activity::{self, Activity};
+use crate::leftovers;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
-/// Handle to the thread that measures free disk space. Dropping it stops the thread.
+/// Interval between measurements while there is plenty of room.
+const RELAXED: Duration = Duration::from_secs(1);
+/// Interval between measurements near a limit.
+const ALERT: Duration = Duration::from_millis(100);
+
+/// Handle to the room thread. Dropping it stops the thread.
 pub(crate) struct RoomThread {
-    stop: Option<SyncSender<()>>,
+    is_stopped: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl RoomThread {
-    /// Measures free space once, then starts the thread. Returns `None` if there is no disk space reserve.
+    /// Measures once, then starts the thread. Returns `None` if there is nothing to measure or to purge.
     ///
     /// # Errors
     /// If the thread cannot be started.
     pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
-        if !shared.disk_room.is_measured() {
+        let purges = shared.config.purge.interval_ms.is_some();
+        if !purges && !shared.disk_room.is_measured() && shared.memory.limit_bytes().is_none() {
             return Ok(None);
         }
-        let mut pause = shared.disk_room.measure_disks();
-        let (stop, stopped) = sync_channel(0);
-        let of_thread = shared.clone();
-        let thread = guarded(shared, "zebu-room", move || {
-            let shared = of_thread;
-            while stopped.recv_timeout(pause) == Err(RecvTimeoutError::Timeout) {
-                let was_low = shared.disk_room.is_low();
-                pause = shared.disk_room.measure_disks();
-                if shared.disk_room.is_low() != was_low {
-                    // Free disk space has become low, or has recovered. Wake the node thread so that it notices: it
-                    // checks for low disk space after each batch of events.
-                    shared.queue.wake();
-                }
-            }
-        })?;
+        shared.disk_room.measure_all();
+        let is_stopped = Arc::<AtomicBool>::default();
+        let thread = {
+            let (of_thread, is_stopped) = (shared.clone(), is_stopped.clone());
+            guarded(shared, "zebu-room", move || run(&of_thread, &is_stopped))?
+        };
+        shared.disk_room.wake_after_snapshots(thread.thread().clone());
         Ok(Some(Self {
-            stop: Some(stop),
+            is_stopped,
             thread: Some(thread),
         }))
     }
@@ -46,10 +48,96 @@ impl RoomThread {
 
 impl Drop for RoomThread {
     fn drop(&mut self) {
-        self.stop = None;
+        self.is_stopped.store(true, Ordering::Release);
         if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
             // Ignore a panic in the thread, because `guarded` has already reported it.
             let _ = thread.join();
         }
     }
+}
+
+fn run(shared: &Shared, is_stopped: &AtomicBool) {
+    let disks = &shared.disk_room;
+    let interval = shared
+        .config
+        .purge
+        .interval_ms
+        .map(|ms| Duration::from_millis(ms.get()));
+    let mut purge_at = interval.map(|_| Instant::now());
+    let mut was_tight = false;
+    loop {
+        disks.measure_all();
+        if purge_at.is_some_and(|at| at <= Instant::now()) || disks.wants_purge() {
+            disks.purge_with(|| purge(shared));
+            purge_at = interval.map(|interval| Instant::now() + interval);
+        }
+        disks.set_stored_bytes(disks.is_low().then(|| stored_bytes(shared)).flatten());
+        let state = disks.state();
+        let is_tight = measure_memory(shared)
+            || [state.data, state.log()]
+                .iter()
+                .any(|volume| volume.free / 4 < volume.reserve)
+            || !disks.room().may_join();
+        if is_tight || was_tight {
+            // The node thread acts on the measurements after each batch of events.
+            shared.queue.wake();
+        }
+        was_tight = is_tight;
+        let pause = if is_tight { ALERT } else { RELAXED };
+        thread::park_timeout(pause.min(interval.unwrap_or(pause)));
+        if is_stopped.load(Ordering::Acquire) {
+            return;
+        }
+    }
+}
+
+/// Returns whether the process uses so much memory that it must be measured often.
+fn measure_memory(shared: &Shared) -> bool {
+    let Some(limit) = shared.memory.limit_bytes() else {
+        return false;
+    };
+    let watches = shared.watches.0.lock().memory_bytes();
+    shared.memory.update(|used| used.watches = watches);
+    if shared.memory.is_critical() {
+        leftovers::return_memory();
+    }
+    shared.memory.used().process > limit / 4
+}
+
+fn purge(shared: &Shared) {
+    let _deleting = activity::during(Activity::Purge);
+    let retain = shared.config.purge.snap_retain_count as usize;
+    match shared.store.purge(retain) {
+        Ok(purged) if purged.paths.is_empty() => {}
+        Ok(purged) => {
+            tracing::info!(
+                files = purged.paths.len(),
+                bytes = purged.bytes,
+                retain,
+                "old snapshots and logs deleted"
+            );
+        }
+        // Keep the server running: leftover old files are harmless.
+        Err(error) => tracing::warn!(%error, "old snapshots and logs could not be deleted; the next purge tries again"),
+    }
+}
+
+/// Returns the disk space of the snapshots and logs that a purge would keep.
+fn stored_bytes(shared: &Shared) -> Option<u64> {
+    let mut snapshots = shared.store.snapshots().ok()?;
+    snapshots.truncate(shared.config.purge.snap_retain_count as usize);
+    let (oldest, logs) = (snapshots.last()?.zxid, shared.store.logs().ok()?);
+    let needed = logs.iter().rposition(|log| log.first <= oldest).unwrap_or(0);
+    // The preallocated part of the current log does not count, because the next log would have it too.
+    let written = shared
+        .log_position
+        .lock()
+        .as_ref()
+        .map(|(path, offset)| (path.clone(), *offset));
+    let log_bytes = logs[needed..].iter().filter_map(|log| match &written {
+        Some((path, offset)) if **path == *log.path => Some(*offset),
+        _ => Some(log.len.min(std::fs::metadata(&log.path).ok()?.blocks() * 512)),
+    });
+    Some(log_bytes.chain(snapshots.iter().map(|snapshot| snapshot.len)).sum())
 }

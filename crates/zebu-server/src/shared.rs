@@ -32,6 +32,7 @@ use crate::limits::Limits;
 use crate::links::leader_stats::LeaderStats;
 use crate::links::names::Names;
 use crate::long_lists::LongLists;
+use crate::memory_limit::MemoryLimit;
 use crate::snapshot_requests::SnapshotRequests;
 use crate::stats::ServerStats;
 use crate::word_turns::WordTurns;
@@ -105,6 +106,7 @@ pub(crate) struct Shared {
     pub(crate) connection_throttle: ConnectionThrottle,
     pub(crate) stats: ServerStats,
     pub(crate) disk_room: DiskRoom,
+    pub(crate) memory: MemoryLimit,
     /// The audit log's event queue; `None` if audit logging is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     /// Recently logged client errors. Repeats are suppressed for a while.
@@ -196,14 +198,17 @@ impl Shared {
         sasl: Option<ServerLogin>,
         clock: Clock,
         store: Store,
-        replica: Replica,
+        mut replica: Replica,
     ) -> Self {
         let hash_seed = replica.tree().settings().hash_seed;
         let membership = CurrentMembership {
             config: Arc::new(config.ensemble.membership.clone()),
             is_observer: config.ensemble.role == Role::Observer,
         };
-        let limits = Limits::new(&config.limits, &config.request_throttle);
+        let memory = MemoryLimit::new(&config);
+        memory.update(|used| used.tree = replica.tree().memory_bytes());
+        replica.limit_memory(memory.shares);
+        let limits = Limits::new(&config.limits, &config.request_throttle).within(memory.shares);
         let connection_throttle = ConnectionThrottle::new(&config.connection_throttle, hash_seed);
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;
         // An ensemble member starts out looking for a leader, and the four-letter words must show that state right
@@ -214,6 +219,7 @@ impl Shared {
         };
         Self {
             disk_room: DiskRoom::new(&config),
+            memory,
             audit: AuditLog::new(&config.audit),
             config,
             auth,

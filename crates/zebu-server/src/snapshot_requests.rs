@@ -31,7 +31,7 @@ impl SnapshotRequests {
     }
 
     /// Returns whether requests may be waiting.
-    pub(crate) fn is_any(&self) -> bool {
+    fn is_any(&self) -> bool {
         self.is_any.load(Ordering::Acquire)
     }
 

@@ -1,10 +1,5 @@
-//! Decides when snapshots are taken, writes them on a separate thread, and removes old files.
-//!
-//! A snapshot is due when two conditions hold: the `snapCount` or `snapSizeLimitInKb` threshold has been reached, and
-//! the log has grown by about the size of the tree since the last snapshot. Java ZooKeeper has only the first
-//! condition, so under load it writes a large tree again and again. The second condition keeps the cost of snapshots
-//! proportional to the volume of writes, while the log to replay after a restart is still no larger than about one
-//! snapshot. If the log has a small disk of its own, snapshots are taken earlier, so that old log files can be deleted.
+//! Keeps the schedule of snapshots, and writes them on a separate thread. [`DiskState::wants_snapshot`] decides how far
+//! the schedule is followed.
 //!
 //! A finished snapshot must not contain transactions that are missing from the log. In an ensemble, however, the tree
 //! can be ahead of this server's log, because the other servers can commit transactions on their own. Waiting for the
@@ -12,13 +7,14 @@
 //! gets its final name only once the snapshot's last transaction is in the log.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
+use zebu_node::{DiskState, Shortage, SinceSnapshot};
 use zebu_proto::Zxid;
 use zebu_proto::txn::TxnDigest;
 use zebu_store::{LogRolls, Sections, SnapshotDigest, SnapshotFile, StoreError};
@@ -36,15 +32,6 @@ use crate::thread::guarded;
 /// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
 
-/// Largest tree that counts as small, in bytes. Small trees are snapshotted as often as `snapCount` allows, because
-/// writing one takes only a few milliseconds.
-const SMALL_TREE_BYTES: u64 = 4 << 20;
-/// Limits log growth between snapshots when the log has its own disk. A snapshot is no longer postponed once the log
-/// has grown by `1 / LOG_SHARE` of that disk's free space.
-///
-/// Without this limit, the log could fill its disk: a large tree is snapshotted rarely, and a log file can be deleted
-/// only after several newer snapshots exist.
-const LOG_SHARE: u64 = 8;
 /// Per-node overhead in a snapshot, in bytes: the path and data lengths, the ACL id and the metadata.
 const NODE_BYTES: u64 = 76;
 
@@ -57,6 +44,8 @@ pub(crate) struct Snapshots {
     snap_count: u64,
     size_limit: Option<u64>,
     due_at: Due,
+    /// Whether the log already says that the snapshot that is due has no room.
+    is_lack_logged: bool,
     pub(crate) rolls: LogRolls,
     /// The zxid of the last durable transaction in the log, as last reported through [`Snapshots::logged`].
     logged: Zxid,
@@ -67,6 +56,8 @@ pub(crate) struct Snapshots {
 struct Taken {
     capture: Capture,
     generation: u64,
+    /// See [`tree_bytes`].
+    tree_bytes: u64,
     /// Receives the result if a client requested this snapshot. `None` for an automatic snapshot.
     asker: Option<Asker>,
 }
@@ -102,6 +93,10 @@ const STOP_INTERVAL: Duration = Duration::from_millis(100);
 /// State that the snapshot thread shares with [`Snapshots`].
 #[derive(Default)]
 struct Work {
+    /// Whether a snapshot is abandoned when room runs out. A server cannot start without its first snapshot.
+    may_give_way: bool,
+    /// Number of snapshots that have begun and not ended.
+    pending: AtomicUsize,
     /// Locked while a snapshot is being written.
     writing: Mutex<()>,
     /// Whether to abandon the snapshot in progress.
@@ -139,6 +134,10 @@ impl Work {
             if *logged >= last {
                 return true;
             }
+            // The log may be waiting for the room that this snapshot takes.
+            if shared.disk_room.room().disk == Shortage::Exhausted {
+                break;
+            }
             self.changed.wait_for(&mut logged, STOP_INTERVAL);
         }
         false
@@ -147,29 +146,18 @@ impl Work {
 
 /// Thresholds for the next snapshot. They are partly random, so that the servers of an ensemble do not all write their
 /// snapshots at the same time.
+#[derive(Default)]
 struct Due {
-    /// A snapshot is due when the total number of transactions exceeds this value, provided that the log has grown
-    /// enough (see `growth`). Each snapshot resets the value to the current total plus 50 to 100% of `snapCount`.
+    /// A snapshot is scheduled when the total number of transactions exceeds this value. Each snapshot resets the value
+    /// to the current total plus 50 to 100% of `snapCount`.
     txns: u64,
     /// Like `txns`, but for the total number of bytes logged. Each snapshot resets the value to the current total plus
     /// 50 to 100% of `snapSizeLimitInKb`.
     log_bytes: u64,
-    /// The log growth required for the next snapshot, as `(start, percent)`: the log must grow by about `percent`% of
-    /// the tree's size. Growth is measured from `start`, the total number of bytes logged as of the last snapshot.
-    /// `None` after startup, when that total is unknown.
-    growth: Option<(u64, u64)>,
-}
-
-impl Due {
-    /// Returns whether the log has grown enough to justify a new snapshot of a tree of this size. `log_room` is the
-    /// free space on the log's disk, if the snapshots are on a different disk.
-    fn has_grown(&self, log_bytes: u64, tree_bytes: u64, log_room: Option<u64>) -> bool {
-        self.growth.is_none_or(|(since, percent)| {
-            let wanted = tree_bytes.saturating_sub(SMALL_TREE_BYTES) / 100 * percent;
-            let limit = log_room.map_or(u64::MAX, |room| room / LOG_SHARE);
-            log_bytes.saturating_sub(since) >= wanted.min(limit)
-        })
-    }
+    /// The totals of transactions and logged bytes at the last snapshot.
+    since: [u64; 2],
+    /// See [`SinceSnapshot::postponed_percent`]. 0 after startup, when the log may already be long.
+    postponed_percent: u64,
 }
 
 /// Estimates the tree's snapshot size, in bytes.
@@ -184,7 +172,10 @@ impl Snapshots {
     /// If the thread cannot be started.
     pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<Self> {
         let (captures, received) = sync_channel(1);
-        let work = Arc::new(Work::default());
+        let work = Arc::new(Work {
+            may_give_way: true,
+            ..Work::default()
+        });
         let thread = {
             let (shared, work) = (shared.clone(), work.clone());
             guarded(&shared.clone(), "zebu-snapshots", move || {
@@ -199,11 +190,8 @@ impl Snapshots {
             random: Random::new(shared.replica.read().tree().settings().hash_seed),
             snap_count: u64::from(storage.snap_count).max(2),
             size_limit: storage.snap_size_limit_bytes.map(std::num::NonZeroU64::get),
-            due_at: Due {
-                txns: 0,
-                log_bytes: 0,
-                growth: None,
-            },
+            due_at: Due::default(),
+            is_lack_logged: false,
             rolls: LogRolls::default(),
             logged: Zxid::ZERO,
         };
@@ -212,39 +200,40 @@ impl Snapshots {
         // replay more at each start.
         let replayed = shared.stats.startup.txns.read().total;
         snapshots.due_at.txns = snapshots.due_at.txns.saturating_sub(replayed);
-        snapshots.due_at.growth = None;
+        snapshots.due_at.postponed_percent = 0;
         Ok(snapshots)
     }
 
-    fn draw(&mut self, txns: u64, log_bytes_now: u64) {
-        let half = self.snap_count / 2;
-        let txns = txns + half + self.random.below(half);
-        let log_bytes = match self.size_limit {
-            Some(limit) => log_bytes_now + limit / 2 + self.random.below(limit / 2),
-            None => u64::MAX,
-        };
-        let growth = Some((log_bytes_now, 75 + self.random.below(50)));
+    fn draw(&mut self, txns: u64, log_bytes: u64) {
+        let mut half_to_all = |limit: u64| limit / 2 + self.random.below(limit / 2);
         self.due_at = Due {
-            txns,
-            log_bytes,
-            growth,
+            txns: txns + half_to_all(self.snap_count),
+            log_bytes: self.size_limit.map_or(u64::MAX, |limit| log_bytes + half_to_all(limit)),
+            since: [txns, log_bytes],
+            postponed_percent: 75 + self.random.below(50),
         };
+        self.is_lack_logged = false;
     }
 
-    /// Returns whether a snapshot is due.
-    ///
-    /// - `txns` and `log_bytes` are the count and total size of all transactions since startup.
-    /// - `tree_bytes` computes the size of the tree, and is called only if needed.
-    /// - `log_room` is the free space on the log's disk, or `None` if the log and the snapshots share a disk.
-    pub(crate) fn is_due(
-        &self,
-        txns: u64,
-        log_bytes: u64,
-        tree_bytes: impl FnOnce() -> u64,
-        log_room: Option<u64>,
-    ) -> bool {
-        let is_far_enough = txns > self.due_at.txns || log_bytes > self.due_at.log_bytes;
-        is_far_enough && self.due_at.has_grown(log_bytes, tree_bytes(), log_room)
+    /// Returns whether a snapshot is due. `txns` and `log_bytes` are the count and total size of all transactions since
+    /// startup.
+    pub(crate) fn is_due(&self, txns: u64, log_bytes: u64, disks: &DiskState) -> bool {
+        let since = SinceSnapshot {
+            log_bytes: log_bytes.saturating_sub(self.due_at.since[1]),
+            is_scheduled: txns > self.due_at.txns || log_bytes > self.due_at.log_bytes,
+            postponed_percent: self.due_at.postponed_percent,
+        };
+        self.has_news(txns) && self.is_idle() && disks.wants_snapshot(since)
+    }
+
+    /// Returns whether a transaction has been applied since the last snapshot began.
+    pub(crate) const fn has_news(&self, txns: u64) -> bool {
+        txns > self.due_at.since[0]
+    }
+
+    /// Returns whether no snapshot is being written.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.work.pending.load(Ordering::Acquire) == 0
     }
 
     /// Tells the snapshot thread the zxid of the last durable transaction in the log.
@@ -276,9 +265,11 @@ impl Snapshots {
         self.draw(txns, log_bytes);
     }
 
-    /// Skips a scheduled or requested snapshot. Called when the disk is too full to write it.
-    pub(crate) fn leave_out(&mut self, [txns, log_bytes]: [u64; 2], request: Option<Request>) {
-        self.draw(txns, log_bytes);
+    /// Reports that a snapshot of this size does not fit. A requested snapshot fails, and a scheduled one stays due.
+    pub(crate) fn wait_for_room(&mut self, bytes: u64, request: Option<Request>) {
+        if !std::mem::replace(&mut self.is_lack_logged, true) {
+            tracing::warn!(bytes, "a snapshot is due, but the disk has no room for it");
+        }
         if let Some(Request { asker, begun }) = request {
             // Ignore errors here: the client that requested the snapshot may no longer be waiting.
             let _ = begun.send(());
@@ -303,9 +294,12 @@ impl Snapshots {
         let taken = Taken {
             capture,
             generation,
+            tree_bytes: tree_bytes(tree),
             asker,
         };
+        self.work.pending.fetch_add(1, Ordering::AcqRel);
         if captures.try_send(taken).is_err() {
+            self.work.pending.fetch_sub(1, Ordering::AcqRel);
             return false;
         }
         self.rolls.add_snapshot(last);
@@ -327,42 +321,27 @@ impl Snapshots {
 }
 
 fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
-    let interval = shared
-        .config
-        .purge
-        .interval_ms
-        .map(|ms| Duration::from_millis(ms.get()));
-    let mut purge_at = interval.map(|_| Instant::now());
-    loop {
-        if purge_at.is_some_and(|at| at <= Instant::now()) {
-            purge(shared);
-            purge_at = interval.map(|interval| Instant::now() + interval);
-        }
-        let capture = match purge_at {
-            None => captures.recv().map_err(|_| RecvTimeoutError::Disconnected),
-            Some(at) => captures.recv_timeout(at.saturating_duration_since(Instant::now())),
-        };
-        match capture {
-            Ok(mut taken) => {
-                let asker = taken.asker.take();
-                let written = write_capture(shared, work, taken);
-                if let Some(asker) = asker {
-                    // A failed on-demand snapshot need not stop the server: the log still holds every transaction the
-                    // snapshot would have contained.
-                    let written = written.map_err(|error| error.to_string());
-                    let abandoned = || "the server is stopping or looking for a leader".to_owned();
-                    let _ = asker.send(written.and_then(|file| file.ok_or_else(abandoned)));
-                } else if let Err(error) = written {
-                    let message = format!("a snapshot cannot be written: {error}");
-                    shared.fail(Fatal {
-                        code: ExitCode::Snapshot,
-                        message,
-                    });
-                    return;
-                }
-            }
-            Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => return,
+    while let Ok(mut taken) = captures.recv() {
+        let asker = taken.asker.take();
+        shared.disk_room.promise_to_snapshot();
+        let written = write_capture(shared, work, taken);
+        shared.disk_room.snapshot_ended();
+        work.pending.fetch_sub(1, Ordering::AcqRel);
+        // The next snapshot may have become due meanwhile.
+        shared.queue.wake();
+        if let Some(asker) = asker {
+            // A failed on-demand snapshot need not stop the server: the log still holds every transaction the
+            // snapshot would have contained.
+            let written = written.map_err(|error| error.to_string());
+            let abandoned = || "the server is stopping or looking for a leader, or has run out of room".to_owned();
+            let _ = asker.send(written.and_then(|file| file.ok_or_else(abandoned)));
+        } else if let Err(error) = written {
+            let message = format!("a snapshot cannot be written: {error}");
+            shared.fail(Fatal {
+                code: ExitCode::Snapshot,
+                message,
+            });
+            return;
         }
     }
 }
@@ -378,7 +357,7 @@ fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<Sn
     drop(writing);
     drop(taken);
     let Some(file) = written? else {
-        tracing::info!("snapshot abandoned: the server is stopping or its tree was replaced");
+        tracing::info!("snapshot abandoned: the server is stopping, its tree was replaced, or it has run out of room");
         return Ok(None);
     };
     let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -399,11 +378,28 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     let Taken {
         capture, generation, ..
     } = taken;
+    let (disks, memory) = (&shared.disk_room, &shared.memory);
+    if work.may_give_way && !disks.continues_snapshot(0, 0) {
+        return Ok(None);
+    }
+    // The tree keeps the old data of the nodes that change during a snapshot. If memory was short before, abandoning
+    // the snapshot would not help.
+    let had_memory = !memory.is_critical();
+    let mut counted = 0;
     let mut writer = shared.store.snapshot_writer(capture.zxid())?;
     let mut piece = Vec::with_capacity(PIECE_BYTES * 2);
     capture.encode_head(&mut piece);
     loop {
         if work.is_over(shared) {
+            return Ok(None);
+        }
+        let more = writer.file_bytes() - std::mem::replace(&mut counted, writer.file_bytes());
+        if work.may_give_way && !disks.continues_snapshot(more, piece.len() as u64) {
+            let expected = disks.state().snapshot_bytes;
+            disks.learn_snapshot_size(taken.tree_bytes, expected.max(counted + counted / 4));
+            return Ok(None);
+        }
+        if work.may_give_way && had_memory && more > 0 && memory.is_critical() {
             return Ok(None);
         }
         writer.write(&piece)?;
@@ -424,9 +420,9 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     if !work.wait_for_log(shared, capture.zxid()) {
         return Ok(None);
     }
-    writer
-        .finish(sections(shared, capture.zxid(), capture.digest()))
-        .map(Some)
+    let file = writer.finish(sections(shared, capture.zxid(), capture.digest()))?;
+    disks.learn_snapshot_size(taken.tree_bytes, file.len);
+    Ok(Some(file))
 }
 
 /// Returns the optional fields at the end of a snapshot file: the tree digest and the last zxid. `digest` is the tree
@@ -456,27 +452,10 @@ pub(crate) fn write_first(shared: &Shared) -> Result<(), StoreError> {
     let taken = Taken {
         capture,
         generation,
+        tree_bytes: tree_bytes(shared.replica.read().tree()),
         asker: None,
     };
     write_capture(shared, &work, taken).map(drop)
-}
-
-fn purge(shared: &Shared) {
-    let _deleting = activity::during(Activity::Purge);
-    let retain = shared.config.purge.snap_retain_count as usize;
-    match shared.store.purge(retain) {
-        Ok(purged) if purged.paths.is_empty() => {}
-        Ok(purged) => {
-            tracing::info!(
-                files = purged.paths.len(),
-                bytes = purged.bytes,
-                retain,
-                "old snapshots and logs deleted"
-            );
-        }
-        // Keep the server running: leftover old files are harmless.
-        Err(error) => tracing::warn!(%error, "old snapshots and logs could not be deleted; the next purge tries again"),
-    }
 }
 
 #[cfg(test)]
@@ -484,31 +463,6 @@ mod tests {
     use super::*;
     use crate::stalled_tests::{end_of, support};
     use crate::{Config, Server};
-
-    #[test]
-    fn work_for_snapshots_grows_with_the_log_and_not_with_the_tree() {
-        const MIB: u64 = 1 << 20;
-        let due = |growth| Due {
-            txns: 0,
-            log_bytes: 0,
-            growth,
-        };
-        let after = due(Some((100 * MIB, 100)));
-        assert!(
-            after.has_grown(100 * MIB, MIB, None),
-            "a small tree is written as often as snapCount says"
-        );
-        assert!(!after.has_grown(200 * MIB, 1000 * MIB, None));
-        assert!(after.has_grown(1100 * MIB, 1000 * MIB, None));
-        assert!(
-            due(None).has_grown(0, 1000 * MIB, None),
-            "after a start the log may be long already"
-        );
-        // Cases where the log has its own disk.
-        assert!(!after.has_grown(200 * MIB, 1000 * MIB, Some(3000 * MIB)));
-        assert!(after.has_grown(200 * MIB, 1000 * MIB, Some(800 * MIB)));
-        assert!(after.has_grown(101 * MIB, 1000 * MIB, Some(0)));
-    }
 
     /// A new log file must begin right after the snapshot's last transaction, even if the log is lagging. For example,
     /// a follower with a slow disk has applied transaction 100 but logged only up to 97. If it starts a snapshot now,
@@ -545,6 +499,7 @@ mod tests {
         let taken = Taken {
             capture,
             generation: 0,
+            tree_bytes: 0,
             asker: None,
         };
         write_capture(shared, &Work::default(), taken).unwrap();
@@ -567,6 +522,7 @@ mod tests {
             let taken = Taken {
                 capture,
                 generation: 0,
+                tree_bytes: 0,
                 asker: None,
             };
             let written = std::thread::scope(|scope| {

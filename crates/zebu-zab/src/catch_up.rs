@@ -17,11 +17,9 @@ use crate::history::{LogPart, Proposal, RecentHistory, SyncPlan};
 use crate::leader::{LeaderEffect, LearnerId};
 
 /// Initial batch size in bytes. Large enough to keep a fast connection busy while the next batch is prepared, and small
-/// enough to serve a hundred learners at once.
+/// enough to serve a hundred learners at once. While new transactions arrive faster than the learner receives them,
+/// batches grow up to the size limit of the in-memory history.
 const PORTION_BYTES: usize = 512 << 10;
-/// Maximum batch size in bytes, equal to the size limit of the in-memory history. Batches grow towards this size while
-/// new transactions arrive faster than the learner receives them.
-const PORTION_BYTES_MAX: usize = crate::history::BYTES_MAX;
 /// Estimated overhead per transaction in a batch, in bytes. It matters only for very small transactions.
 const TXN_BYTES: usize = 64;
 
@@ -327,7 +325,7 @@ impl CatchUp {
     fn grow(&mut self, sent: Zxid, recent: &RecentHistory) {
         let distance = recent.last().0.saturating_sub(sent.0);
         if distance >= self.distance {
-            self.portion_bytes = (self.portion_bytes * 2).min(PORTION_BYTES_MAX);
+            self.portion_bytes = (self.portion_bytes * 2).min(recent.bytes_max());
         }
         self.distance = distance;
     }

@@ -47,6 +47,7 @@ pub struct RecentHistory {
     /// The zxid just before the oldest transaction in `entries`.
     base: Zxid,
     bytes: usize,
+    bytes_max: usize,
     /// Maximum number of transactions to keep (`zookeeper.commitLogCount`).
     count_max: usize,
     /// Transactions after this zxid are kept for a learner that is catching up, even if there are more than
@@ -68,11 +69,23 @@ impl RecentHistory {
             entries: VecDeque::new(),
             base,
             bytes: 0,
+            bytes_max: BYTES_MAX,
             count_max,
             needed_after: None,
             #[cfg(feature = "faults")]
             truncates_anywhere: false,
         }
+    }
+
+    /// Lowers the limit on the total size of the transactions, from the next one on.
+    #[must_use]
+    pub fn within(mut self, bytes_max: usize) -> Self {
+        self.bytes_max = self.bytes_max.min(bytes_max);
+        self
+    }
+
+    pub(crate) const fn bytes_max(&self) -> usize {
+        self.bytes_max
     }
 
     /// Injects a fault for testing. The server then asks a learner to truncate its log without checking that the log
@@ -122,7 +135,7 @@ impl RecentHistory {
         while let Some(Proposal { zxid, txn }) = self.entries.front() {
             let is_needed = self.needed_after.is_some_and(|after| *zxid > after);
             let is_surplus = self.entries.len() > self.count_max && !is_needed && forgotten < FORGOTTEN_AT_ONCE;
-            if self.bytes <= BYTES_MAX && !is_surplus {
+            if self.bytes <= self.bytes_max && !is_surplus {
                 break;
             }
             self.bytes -= txn.len();

@@ -98,8 +98,10 @@ pub(super) fn only_deletes(op: OpCode, body: &[u8]) -> bool {
 
 /// Returns whether a write may make the tree larger.
 fn grows(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
+    // A snapshot in progress keeps the data that is overwritten.
     let is_longer = |path: &str, data: Option<&[u8]>| {
-        data.map_or(0, <[u8]>::len) > tree.node(path).map_or(0, |node| node.data().len())
+        let replaced = tree.node(path).filter(|_| tree.capture_count() == 0);
+        data.map_or(0, <[u8]>::len) > replaced.map_or(0, |node| node.data().len())
     };
     match Request::decode(op, body) {
         Ok(Request::SetData { path, data, .. }) => is_longer(&path, data),

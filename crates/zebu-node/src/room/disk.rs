@@ -5,7 +5,7 @@
 //! 1. Snapshots of a large tree are no longer postponed, and then come earlier than `snapCount` says. Only newer
 //!    snapshots let a purge remove logs.
 //! 2. A server that may purge does so after each snapshot.
-//! 3. At the reserve, writes are refused. Deletes and sessions may use the reserve, and snapshots most of it.
+//! 3. At the reserve, writes are refused. Deletes and sessions may use the reserve, and snapshots half of it.
 //! 4. At [`FLOOR_BYTES`], deletes and new sessions stop.
 //! 5. A batch that does not fit waits, as it would for a slow disk.
 
@@ -59,12 +59,18 @@ impl Volume {
         self.free >= bytes.saturating_add(BATCH_MARGIN_BYTES)
     }
 
-    /// Returns whether this many bytes of a snapshot can be written. A snapshot may use three quarters of the reserve,
-    /// because without the snapshot no log could ever be removed.
+    /// Returns whether a snapshot of this size may begin. It may use half of the reserve, because without the snapshot
+    /// no log could ever be removed.
     #[must_use]
     pub fn takes_snapshot(&self, bytes: u64) -> bool {
-        let kept = self.reserve.min(Self::default_reserve(self.total)) / 4;
-        self.free >= bytes.saturating_add(kept.max(self.floor()))
+        let kept = self.reserve.min(Self::default_reserve(self.total)) / 2;
+        self.free >= bytes.saturating_add(kept) && self.continues_snapshot(bytes)
+    }
+
+    /// Returns whether a snapshot that has begun may write this many more bytes.
+    #[must_use]
+    pub fn continues_snapshot(&self, bytes: u64) -> bool {
+        self.free >= bytes.saturating_add(self.floor())
     }
 
     fn floor(&self) -> u64 {
@@ -96,7 +102,7 @@ pub struct DiskState {
     pub retained: u64,
     /// Whether the server may remove old files (`autopurge.purgeInterval`).
     pub may_purge: bool,
-    /// Whether a snapshot has been completed since the last purge. Otherwise a purge would find nothing.
+    /// Whether a snapshot has been taken since the last purge, or is being taken. Otherwise a purge would find nothing.
     pub has_unpurged: bool,
 }
 
@@ -133,10 +139,10 @@ impl DiskState {
         log.free.saturating_sub(self.kept_from_writes(log, shortage))
     }
 
-    /// Writes are not refused for the moment that a purge takes: they may borrow three quarters of the reserve.
+    /// Writes are not refused for the moment that a purge takes: they may borrow half of the reserve.
     fn kept_from_writes(&self, volume: Volume, shortage: Shortage) -> u64 {
         match self.may_purge && self.has_unpurged && shortage == Shortage::None {
-            true => volume.reserve / 4,
+            true => volume.reserve / 2,
             false => volume.reserve,
         }
     }
@@ -183,7 +189,8 @@ impl DiskState {
     #[must_use]
     pub fn wants_renewal(&self, stored_bytes: u64) -> bool {
         let renewed = self.snapshot_bytes.saturating_mul(self.retained);
-        let is_worthwhile = stored_bytes.saturating_sub(renewed) > (self.log().reserve / 4).max(renewed / 16);
+        let is_worthwhile =
+            stored_bytes.saturating_sub(renewed) > (self.log().reserve / 4).max(renewed / 16).max(EARLY_LOG_BYTES_MIN);
         is_worthwhile && self.data.takes_snapshot(self.snapshot_bytes)
     }
 

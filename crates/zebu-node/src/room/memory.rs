@@ -7,8 +7,6 @@
 /// Data may take half of a limit up to this size, and three quarters of the rest. The buffers have upper bounds, so
 /// they need a smaller part of a large limit.
 const HALVED_BYTES_MAX: u64 = 1 << 30;
-/// No buffer is smaller than this, which is two requests of the default maximum size.
-const BUFFER_BYTES_MIN: u64 = 2 << 20;
 
 /// The memory that a server uses, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -30,6 +28,9 @@ pub struct MemoryShares {
 impl MemoryShares {
     /// Stands for a server without a limit.
     pub const UNLIMITED: Self = Self::of(u64::MAX);
+
+    /// No buffer is made smaller than this, which is two requests of the default maximum size.
+    pub const BUFFER_BYTES_MIN: usize = 2 << 20;
 
     /// Returns the shares of a limit in bytes.
     #[must_use]
@@ -77,7 +78,7 @@ impl MemoryShares {
     /// Returns the bound of a buffer: `usual` bytes, but no more than one in `parts` of the limit.
     #[must_use]
     pub fn buffer(self, usual: usize, parts: u64) -> usize {
-        let share = (self.limit / parts).max(BUFFER_BYTES_MIN);
+        let share = (self.limit / parts).max(Self::BUFFER_BYTES_MIN as u64);
         usize::try_from(share).map_or(usual, |share| share.min(usual))
     }
 }

@@ -119,7 +119,7 @@ static ABOUT: &[About] = &[
     about("maxCnxns", "maximum connections in total, per client port"),
     about(
         "globalOutstandingLimit",
-        "requests in flight above which the server reads only from idle connections",
+        "requests in flight above which the server takes only one batch of at most 128 at a time from each connection",
     ),
     about(
         "jute.maxbuffer",
@@ -562,6 +562,10 @@ static ABOUT: &[About] = &[
     about(
         "diskReserveInKb",
         "free disk space below which writes are refused; 2 % of the disk if it is not set; exists only in zebu",
+    ),
+    about(
+        "memoryLimitInKb",
+        "memory within which the server stays by refusing growth; the limit of its control group or process if it is not set; exists only in zebu",
     ),
     // TLS
     about("client.portUnification", "true: clientPort accepts TLS and plain text"),

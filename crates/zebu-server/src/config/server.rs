@@ -77,6 +77,9 @@ pub struct Config {
     /// Minimum free disk space in bytes (`diskReserveInKb`). Below this, the server rejects client writes. `None` for
     /// the default, which depends on the size of the file system; 0 for no minimum.
     pub disk_reserve_bytes: Option<u64>,
+    /// Memory that the server may use, in bytes (`memoryLimitInKb`). `None` for the limit of the control group or the
+    /// process; 0 for no limit.
+    pub memory_limit_bytes: Option<u64>,
     /// Ensemble members and the settings for connections between them. A standalone server has no members.
     pub ensemble: Ensemble,
     /// Settings for the admin server, which offers administration and monitoring over HTTP.
@@ -154,6 +157,7 @@ impl Config {
             spans: Spans::default(),
             audit: Audit::default(),
             disk_reserve_bytes: None,
+            memory_limit_bytes: None,
             ensemble: Ensemble::default(),
             admin: Admin {
                 enabled: false,
@@ -183,6 +187,7 @@ impl Config {
         config.limits.max_client_cnxns = None;
         // Disable the check for free disk space, so that tests also pass on a nearly full disk.
         config.disk_reserve_bytes = Some(0);
+        config.memory_limit_bytes = Some(0);
         config
     }
 

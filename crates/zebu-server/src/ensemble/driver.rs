@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use zebu_member::{Event, LearnerPort, Member, Outside, Route};
-use zebu_node::{Now, RestoreStep, Stopped};
+use zebu_node::{MemoryShares, Now, RestoreStep, Stopped};
 use zebu_proto::quorum::{ElectionMessage, HostPort, LeaderMessage, LearnerMessage, MemberAddress, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_store::{EpochFile, Sections, SnapshotDigest, SnapshotWriter, StoreError};
@@ -223,6 +223,11 @@ impl EnsembleDriver {
             }
         }
     }
+}
+
+/// Bounds the transactions that are kept in memory for learners.
+pub(super) fn within(memory: MemoryShares, recent: RecentHistory) -> RecentHistory {
+    recent.within(memory.buffer(usize::MAX, 32))
 }
 
 /// Clears the digest of a tree that was received from a leader.
@@ -443,10 +448,12 @@ impl Outside for ServerOutside {
         let _loading = activity::during(Activity::LoadData);
         let settings = self.shared().replica.read().tree().settings().clone();
         let recent_count = self.shared().config.ensemble.commit_log_count as usize;
+        // Free the old tree first, because two may not fit in memory.
+        self.replace_tree(Tree::new(settings.clone()));
         let (tree, _, recent) =
             recovery::restore(&self.shared().store, settings, recent_count).map_err(|error| self.stopped(&error))?;
         self.replace_tree(tree);
-        Ok(recent)
+        Ok(within(self.shared().memory.shares, recent))
     }
 
     fn install_tree(&mut self, (writer, sections): Self::ReceivedTree) -> Result<(), Stopped> {
@@ -597,7 +604,9 @@ impl Outside for ServerOutside {
         // A server that has both a leader and learners is a follower that serves observers. Measure how long it takes
         // to relay transactions to them.
         let relaying_since = (self.links.leader.is_some() && self.links.learners.has_informs()).then(Instant::now);
-        self.links.learners.flush(self.host.replies.now);
+        self.links
+            .learners
+            .flush(self.host.replies.now, self.host.shared.memory.shares);
         if let Some(since) = relaying_since {
             let relay_us = u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX);
             self.shared().stats.ensemble.relay_us.add(relay_us, 1);

@@ -16,6 +16,7 @@ use zebu_proto::jute::Write as _;
 use zebu_proto::quorum::{HostPort, LeaderMessage, QuorumPacket, SnapshotPart, SnapshotStream};
 use zebu_proto::snapshot::END_MARK;
 use zebu_proto::{Sid, Zxid};
+use zebu_store::SnapshotWriter;
 use zebu_tree::Loader;
 
 use super::dial::{self, DialTimeouts, Dialled};
@@ -234,9 +235,11 @@ impl Task {
                     }
                 }
                 let Some(zxid) = tree_at else { break };
-                self.receive_tree(zxid, socket, &mut buffer, link).await?;
+                let received = self.receive_tree(zxid, socket, &mut buffer, link).await;
+                self.note_fit(&received);
+                received?;
             }
-            link.room().await;
+            link.room(self.shared.memory.shares).await;
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(&mut buffer).await? == 0 {
                 return Err(io::Error::new(
@@ -245,6 +248,35 @@ impl Task {
                 ));
             }
         }
+    }
+
+    /// Makes this server pause if it could not keep the leader's tree. Each attempt costs the leader a whole transfer.
+    fn note_fit(&self, received: &io::Result<()>) {
+        match received {
+            Ok(()) => self.shared.disk_room.tree_did_fit(),
+            Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::OutOfMemory) => {
+                let pause_s = self.shared.disk_room.tree_did_not_fit().as_secs();
+                tracing::error!(%error, pause_s, "this server has no room for the leader's tree; it tries again after a pause, or when disk space is freed");
+            }
+            Err(_) => {}
+        }
+    }
+
+    /// Writes a piece of the leader's tree, if there is room for it on the disk and in memory.
+    fn keep(&self, writer: &mut SnapshotWriter, piece: &[u8]) -> io::Result<()> {
+        let before = writer.file_bytes();
+        writer.write(piece).map_err(unstored)?;
+        let written = writer.file_bytes() - before;
+        if !self.shared.disk_room.continues_snapshot(written, READ_BYTES as u64) {
+            return Err(unstored(
+                "dataDir is full: it must hold the tree beside the old files; free space, for example with `zebu purge`",
+            ));
+        }
+        if written > 0 && self.shared.memory.is_critical() {
+            let what = "the memory limit is reached: raise it, or delete nodes";
+            return Err(io::Error::new(io::ErrorKind::OutOfMemory, what));
+        }
+        Ok(())
     }
 
     /// Reads the tree that follows a SNAP packet.
@@ -258,7 +290,7 @@ impl Task {
         let settings = self.shared.replica.read().tree().settings().clone();
         let mut stream = SnapshotStream::new(self.shared.packet_bytes_max());
         let mut loader = Loader::new(settings);
-        let mut writer = self.shared.store.snapshot_writer(zxid).map_err(io::Error::other)?;
+        let mut writer = self.shared.store.snapshot_writer(zxid).map_err(unstored)?;
         let mut received: u64 = 0;
         loop {
             let mut at = 0;
@@ -283,7 +315,7 @@ impl Task {
                 at += used;
                 received += used as u64;
             };
-            writer.write(&buffer[..at]).map_err(io::Error::other)?;
+            self.keep(&mut writer, &buffer[..at])?;
             buffer.advance(at);
             if let Some(end_bytes) = end_bytes {
                 buffer.advance(end_bytes);
@@ -298,7 +330,7 @@ impl Task {
         }
         let mut end = Vec::new();
         end.string(END_MARK);
-        writer.write(&end).map_err(io::Error::other)?;
+        self.keep(&mut writer, &end)?;
         let tree = loader.finish(zxid).map_err(|error| {
             let what = format!("the leader sent an invalid tree: {error}");
             io::Error::new(io::ErrorKind::InvalidData, what)
@@ -318,6 +350,11 @@ impl Task {
         });
         Ok(())
     }
+}
+
+/// Marks a failure to write the leader's tree, which an immediate retry would only repeat.
+fn unstored(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Error {
+    io::Error::new(io::ErrorKind::StorageFull, error)
 }
 
 /// Connects to the server that this learner will get its transactions from. That is usually the leader, but an observer

@@ -5,6 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zebu_node::MemoryShares;
 use zebu_proto::Millis;
 use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
@@ -252,7 +253,7 @@ impl Learners {
 
     /// Sends the queued packets to the learners without blocking. If there are many observers, this skips the passive
     /// ones, which have not forwarded a request recently. [`Learners::take_turns`] sends their transactions later.
-    pub(super) fn flush(&mut self, now: Millis) {
+    pub(super) fn flush(&mut self, now: Millis, memory: MemoryShares) {
         // Socket writes take time, so start with the learner that forwarded the most recent request. Its client is
         // probably waiting.
         if let Some(learner) = self.last_requester.and_then(|id| self.links.get_mut(&id))
@@ -280,8 +281,8 @@ impl Learners {
                 }
             }
         }
-        self.close_slowest(false, FOLLOWER_BYTES_MAX);
-        self.close_slowest(true, OBSERVER_BYTES_MAX);
+        self.close_slowest(false, memory.buffer(FOLLOWER_BYTES_MAX, 8));
+        self.close_slowest(true, memory.buffer(OBSERVER_BYTES_MAX, 16));
     }
 
     /// Sends deferred transactions to passive observers. An observer is passive if it has not forwarded a client
@@ -407,7 +408,7 @@ mod tests {
         let ids: Vec<LearnerId> = learners.links.keys().copied().collect();
         for zxid in zxids.map(Zxid) {
             learners.send_to_each(&ids, &LeaderMessage::Inform { zxid, txn: TXN });
-            learners.flush(NOW);
+            learners.flush(NOW, MemoryShares::UNLIMITED);
         }
     }
 
@@ -477,7 +478,7 @@ mod tests {
         let (mut learners, _sockets) = learners(5).await;
         learners.remove(LearnerId(2));
         learners.send_to_each(&[1, 2, 4, 9].map(LearnerId), &LeaderMessage::Commit { zxid: Zxid(1) });
-        learners.flush(NOW);
+        learners.flush(NOW, MemoryShares::UNLIMITED);
         assert_eq!(sent(&learners), [0, 1, 0, 1]);
     }
 
@@ -504,10 +505,10 @@ mod tests {
                 message.encode(&mut expected[usize::try_from(id.0).unwrap()]);
             }
             if zxid.0 % 3 == 0 {
-                learners.flush(NOW);
+                learners.flush(NOW, MemoryShares::UNLIMITED);
             }
         }
-        learners.flush(NOW);
+        learners.flush(NOW, MemoryShares::UNLIMITED);
         for (id, (expected, (_, other))) in (0..).map(LearnerId).zip(expected.iter().zip(&mut sockets)) {
             let mut received = Vec::new();
             while received.len() < expected.len() {
@@ -529,7 +530,7 @@ mod tests {
                 learners.send(late, &LeaderMessage::Inform { zxid, txn: TXN });
             }
         }
-        learners.flush(NOW);
+        learners.flush(NOW, MemoryShares::UNLIMITED);
         let bytes_max = learners.get(late).unwrap().waiting_bytes() + CHUNK_BYTES * 2;
         learners.close_slowest(false, 0);
         assert!(learners.get(slow).unwrap().waiting_bytes() > 0, "it is an observer");

@@ -434,7 +434,7 @@ impl Learner {
                     unhandled,
                 });
             }
-            link.room().await;
+            link.room(self.caller.listener.shared.memory.shares).await;
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(buffer).await? == 0 {
                 return Ok(());

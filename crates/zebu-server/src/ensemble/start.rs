@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicU64;
 
 use zebu_member::{Member, MemberConfig};
 use zebu_node::Host as _;
+use zebu_node::MemoryShares;
 use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, MemberAddress, Role};
 use zebu_store::{Recovered, Store, StoreError};
 use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
@@ -66,7 +67,9 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
     if let Some(file) = &config.file {
         dynamic_files::begin(file, config)?;
     }
-    let peer = peer(config, data);
+    let memory = shared.memory.shares;
+    let recent = super::driver::within(memory, data.recent);
+    let peer = peer(config, OwnData { recent, ..data });
     let sid = config.server_id.unwrap_or_default();
     let membership = &config.ensemble.membership;
     let own = membership.members.get(&sid).map(|member| member.addresses.clone());
@@ -102,7 +105,7 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         runtime,
     };
     Ok(EnsembleDriver {
-        member: Member::new(member_config(config), node, peer, &mut outside),
+        member: Member::new(member_config(config, memory), node, peer, &mut outside),
         outside,
     })
 }
@@ -140,7 +143,7 @@ fn peer(config: &Config, data: OwnData) -> Peer {
         .with_epoch_wait(ensemble.epoch_wait_ms_max.map(u64::from))
 }
 
-fn member_config(config: &Config) -> MemberConfig {
+fn member_config(config: &Config, memory: MemoryShares) -> MemberConfig {
     let ensemble = &config.ensemble;
     let tick_ms = u64::from(config.tick_time_ms);
     let master_timeout_ticks = ensemble
@@ -156,7 +159,7 @@ fn member_config(config: &Config) -> MemberConfig {
         master_timeout_ms: tick_ms * master_timeout_ticks.map_or(1, |ticks| u64::from(ticks.get())),
         observer_election_delay_ms: ensemble.observer_election_delay_ms,
         observer_reconnect_delay_ms: ensemble.observer_reconnect_delay_ms,
-        unlogged_bytes_max: UNLOGGED_BYTES_MAX,
+        unlogged_bytes_max: memory.buffer(UNLOGGED_BYTES_MAX, 12),
         // A nonzero version shows that the configuration was committed by the ensemble rather than written by an
         // operator. In that case, assume that this server has been a member before.
         was_member: ensemble.membership.version > ConfigVersion::default(),

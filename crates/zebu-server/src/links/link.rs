@@ -11,6 +11,7 @@ use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
+use zebu_node::MemoryShares;
 use zebu_proto::jute::Write as _;
 use zebu_proto::quorum::SNAPSHOT_SIGNATURE;
 use zebu_proto::{Sid, WallMillis};
@@ -167,7 +168,7 @@ impl Unhandled {
 impl Drop for Unhandled {
     fn drop(&mut self) {
         let before = self.link.unhandled.fetch_sub(self.bytes, Ordering::AcqRel);
-        if before >= UNHANDLED_BYTES_MAX {
+        if before >= MemoryShares::BUFFER_BYTES_MIN {
             self.link.has_room.notify_one();
         }
     }
@@ -477,9 +478,9 @@ impl Link {
         }
     }
 
-    /// Waits until the number of unhandled bytes is below [`UNHANDLED_BYTES_MAX`].
-    pub(crate) async fn room(&self) {
-        while self.unhandled.load(Ordering::Acquire) >= UNHANDLED_BYTES_MAX {
+    /// Waits until the number of unhandled bytes is below [`UNHANDLED_BYTES_MAX`], or less under a memory limit.
+    pub(crate) async fn room(&self, memory: MemoryShares) {
+        while self.unhandled.load(Ordering::Acquire) >= memory.buffer(UNHANDLED_BYTES_MAX, 128) {
             self.has_room.notified().await;
         }
     }

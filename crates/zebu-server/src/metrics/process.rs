@@ -1,10 +1,10 @@
 //! Process statistics from the operating system. Each is `None` on systems without `/proc`.
 
 use std::fs;
-use std::path::Path;
 use std::str::FromStr;
 
 use super::page::{Kind, Page};
+use crate::memory_limit::control_group_bytes;
 
 /// Clock ticks per second, the unit of the times in `/proc`. Linux uses this value on every architecture.
 const TICKS_PER_SECOND: f64 = 100.0;
@@ -78,28 +78,7 @@ fn kilobytes(lines: &str, key: &str) -> Option<u64> {
 /// Returns the memory available to this process: its lowest cgroup limit, or the machine's total memory.
 fn memory_max() -> Option<u64> {
     let machine = kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limits = groups.lines().flat_map(|line| {
-        let mut fields = line.splitn(3, ':').skip(1);
-        // cgroup v2 has a single hierarchy, whose name is empty.
-        let (folder, file) = match fields.next() {
-            Some("") => ("/sys/fs/cgroup", "memory.max"),
-            Some("memory") => ("/sys/fs/cgroup/memory", "memory.limit_in_bytes"),
-            _ => return Vec::new(),
-        };
-        let group = Path::new(fields.next().unwrap_or("/"));
-        // Check the process's cgroup and all of its ancestors, because their limits apply too. Inside a container, the
-        // process's own cgroup may be mounted as the root of the hierarchy.
-        group
-            .ancestors()
-            .filter_map(|group| limit(&Path::new(folder).join(group.strip_prefix("/").ok()?).join(file)))
-            .collect()
-    });
-    limits.chain([machine]).min()
-}
-
-fn limit(file: &Path) -> Option<u64> {
-    fs::read_to_string(file).ok()?.trim().parse().ok()
+    Some(control_group_bytes().map_or(machine, |limit| limit.min(machine)))
 }
 
 /// Adds the process metrics to the Prometheus page. Memory usage is also reported under the JVM heap metric names, so

@@ -90,6 +90,17 @@ impl SnapshotWriter {
             .map_err(|error| StoreError::io("write", &self.temporary, error))
     }
 
+    /// Returns how many bytes have reached the file, after compression.
+    #[must_use]
+    pub fn file_bytes(&self) -> u64 {
+        match &self.target {
+            Target::Plain(sink) => sink.offset,
+            Target::Gz(encoder) => encoder.get_ref().offset,
+            Target::Snappy(encoder) => encoder.target.offset,
+            Target::Closed => 0,
+        }
+    }
+
     /// Writes the optional digest and last zxid that follow the nodes, syncs the file, and gives it its final name.
     /// Omits the last zxid if [`crate::StoreOptions::write_last_zxid_section`] is off.
     ///

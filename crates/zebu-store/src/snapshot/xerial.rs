@@ -80,7 +80,7 @@ impl<R: Read> Read for Decoder<R> {
 
 /// Compresses a stream. The output is complete only after [`Encoder::finish`].
 pub(super) struct Encoder<W> {
-    target: W,
+    pub(super) target: W,
     pending: Vec<u8>,
     encoder: snap::raw::Encoder,
     compressed: Vec<u8>,

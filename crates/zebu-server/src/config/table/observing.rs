@@ -79,6 +79,15 @@ pub(super) static KEYS: &[Key] = &[
             set: |d, kib| d.config.disk_reserve_bytes = Some(u64::from(kib) * 1024),
         },
     ),
+    used(
+        "memoryLimitInKb",
+        Prefixed,
+        Set::Count {
+            range: [0, INT_MAX],
+            unit: "KiB",
+            set: |d, kib| d.config.memory_limit_bytes = Some(u64::from(kib) * 1024),
+        },
+    ),
     // Audit log
     flag("audit.enable", Prefixed, |d, on| d.config.audit.enabled = on),
     not_yet_but(

@@ -218,6 +218,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "otlp.endpoint" = "None" at spans.endpoint;
     "otlp.sampleRate" = "1000" at spans.sample_rate;
     "diskReserveInKb" = "None" at disk_reserve_bytes;
+    "memoryLimitInKb" = "None" at memory_limit_bytes;
     "log.format" = "Text" at log.format;
     "log.level" = "None" at log.level;
     "audit.enable" = "false" at audit.enabled;

@@ -52,6 +52,7 @@ const CHANGES: &[(&str, Change)] = &[
         c.spans.endpoint = Some("http://collector:4318/v1/traces".into());
     }),
     ("otlp.sampleRate=1", |c| c.spans.sample_rate = 1),
+    ("memoryLimitInKb=2048", |c| c.memory_limit_bytes = Some(2 << 20)),
     ("diskReserveInKb=0", |c| c.disk_reserve_bytes = Some(0)),
     ("diskReserveInKb=2048", |c| c.disk_reserve_bytes = Some(2 << 20)),
     ("audit.enable=true", |c| c.audit.enabled = true),

@@ -129,6 +129,33 @@ pub(super) static ZEBU: &[Metric] = &[
             Some(Number::from(u64::from(view.shared.disk_room.is_low())))
         },
     ),
+    gauge(
+        "memory_limit_bytes",
+        Bytes,
+        All,
+        "Memory that this server may use, if it has a limit",
+        |view| view.shared.memory.limit_bytes().map(Number::from),
+    ),
+    gauge(
+        "memory_free_for_data_bytes",
+        Bytes,
+        All,
+        "Memory that is left for nodes and watches, if this server has a limit",
+        |view| {
+            let memory = &view.shared.memory;
+            let used = memory.limit_bytes().map(|_| memory.used())?;
+            Some(Number::from(
+                memory.shares.data_bytes().saturating_sub(used.tree + used.watches),
+            ))
+        },
+    ),
+    gauge(
+        "memory_is_nearly_full",
+        Count,
+        All,
+        "1 if this server refuses new nodes or watches for lack of memory; otherwise 0",
+        |view| Some(Number::from(u64::from(view.shared.memory.refuses()))),
+    ),
     Metric {
         servers: Leader,
         ..row(

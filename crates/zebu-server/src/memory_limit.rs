@@ -1,0 +1,228 @@
+//! Finds the memory limit of this process, and keeps track of how much of it is used. [`MemoryShares`] decides.
+
+use std::fs;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+use rlimit::Resource;
+use zebu_node::{MemoryShares, MemoryUse};
+
+use crate::config::Config;
+
+/// Part of `ulimit -d` that is set aside for the stacks of threads, which count in full even if they are not used.
+const STACKS_BYTES: u64 = 32 << 20;
+/// Least time between two warnings of the same kind. Clients that delete and create at the limit cross it all the time.
+const WARNING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A server's memory limit, and its use.
+pub(crate) struct MemoryLimit {
+    limit: Option<Limit>,
+    pub(crate) shares: MemoryShares,
+    state: Mutex<State>,
+}
+
+#[derive(Clone, Copy)]
+struct Limit {
+    bytes: u64,
+    /// The part of `bytes` that can become resident.
+    usable: u64,
+    source: &'static str,
+}
+
+#[derive(Default)]
+struct State {
+    used: MemoryUse,
+    level: Level,
+    /// The level that was last logged, and when.
+    logged: (Level, Option<Instant>),
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    #[default]
+    Enough,
+    Near,
+    WatchesRefused,
+    GrowthRefused,
+}
+
+impl MemoryLimit {
+    pub(crate) fn new(config: &Config) -> Self {
+        let limit = find(config.memory_limit_bytes);
+        let shares = limit.map_or(MemoryShares::UNLIMITED, |limit| MemoryShares::of(limit.usable));
+        if let Some(Limit { bytes, source, .. }) = limit {
+            tracing::info!(
+                limit_bytes = bytes,
+                source,
+                data_bytes_max = shares.data_bytes(),
+                "memory is limited"
+            );
+        }
+        Self {
+            limit,
+            shares,
+            state: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn limit_bytes(&self) -> Option<u64> {
+        self.limit.map(|limit| limit.bytes)
+    }
+
+    /// Returns the use of memory. It is tracked only if there is a limit.
+    pub(crate) fn used(&self) -> MemoryUse {
+        self.state.lock().used
+    }
+
+    /// Returns whether the tree must not grow.
+    pub(crate) fn is_short(&self) -> bool {
+        self.limit.is_some() && self.state.lock().level == Level::GrowthRefused
+    }
+
+    /// Returns whether new watches or new nodes are refused.
+    pub(crate) fn refuses(&self) -> bool {
+        self.state.lock().level >= Level::WatchesRefused
+    }
+
+    /// Returns a warning for operators if memory is short, or will be soon.
+    pub(crate) fn warning(&self) -> Option<String> {
+        let state = self.state.lock();
+        let consequence = match state.level {
+            Level::Enough => return None,
+            Level::Near => "growth will soon be refused",
+            Level::WatchesRefused => "new watches are refused",
+            Level::GrowthRefused => "writes that make the tree larger are refused",
+        };
+        let MemoryUse { tree, watches, process } = state.used;
+        let [tree, watches, data, process, limit] =
+            [tree, watches, self.shares.data_bytes(), process, self.limit?.bytes].map(|bytes| bytes >> 20);
+        Some(format!(
+            "memory is nearly used up (nodes {tree} MiB and watches {watches} MiB of {data} MiB, process {process} MiB of {limit} MiB); {consequence}"
+        ))
+    }
+
+    /// Measures the process. Returns whether it must not take more memory for anything that can wait.
+    pub(crate) fn is_critical(&self) -> bool {
+        let Some(process) = self.limit.and_then(|_| process_bytes()) else {
+            return false;
+        };
+        self.update(|used| used.process = process);
+        self.shares.is_critical(process)
+    }
+
+    /// Records a change in the use of memory, and logs its consequences.
+    pub(crate) fn update(&self, change: impl FnOnce(&mut MemoryUse)) {
+        let Some(Limit { source, .. }) = self.limit else { return };
+        let mut state = self.state.lock();
+        change(&mut state.used);
+        let (shares, used) = (self.shares, state.used);
+        state.level = if shares.is_short(used, state.level == Level::GrowthRefused) {
+            Level::GrowthRefused
+        } else if used.watches >= shares.watch_bytes(used.tree) {
+            Level::WatchesRefused
+        } else if shares.is_near(used) {
+            Level::Near
+        } else {
+            Level::Enough
+        };
+        let (logged, at) = state.logged;
+        if state.level == logged || state.level < logged && at.is_some_and(|at| at.elapsed() < WARNING_INTERVAL) {
+            return;
+        }
+        state.logged = (state.level, Some(Instant::now()));
+        drop(state);
+        match self.warning() {
+            Some(warning) => tracing::warn!(source, "{warning}: delete nodes, use fewer watches, or raise the limit"),
+            None => tracing::info!("there is enough memory again"),
+        }
+    }
+}
+
+/// Returns the configured limit, or else the tightest limit of the process.
+fn find(configured: Option<u64>) -> Option<Limit> {
+    let limit = |bytes, usable, source| Limit { bytes, usable, source };
+    if let Some(bytes) = configured {
+        return (bytes > 0).then(|| limit(bytes, bytes, "memoryLimitInKb"));
+    }
+    let soft = |resource: Resource| resource.get_soft().ok().filter(|bytes| *bytes != rlimit::INFINITY);
+    let limits = [
+        control_group_bytes().map(|bytes| limit(bytes, bytes, "control group")),
+        soft(Resource::DATA).map(|bytes| limit(bytes, bytes - STACKS_BYTES.min(bytes / 2), "ulimit -d")),
+        // Allocators reserve much more address space than they use.
+        soft(Resource::AS).map(|bytes| limit(bytes, bytes / 4, "ulimit -v")),
+    ];
+    limits.into_iter().flatten().min_by_key(|limit| limit.usable)
+}
+
+/// Returns the lowest memory limit among the control groups of this process.
+pub(crate) fn control_group_bytes() -> Option<u64> {
+    lowest_limit(
+        &fs::read_to_string("/proc/self/cgroup").ok()?,
+        Path::new("/sys/fs/cgroup"),
+    )
+}
+
+fn lowest_limit(groups: &str, root: &Path) -> Option<u64> {
+    /// cgroup v1 reports a number near 2^63 for a group without a limit.
+    const UNLIMITED_MIN: u64 = 1 << 62;
+    let lowest_of = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        // cgroup v2 has a single hierarchy, whose name is empty.
+        let file = match controllers {
+            "" => "memory.max",
+            _ if controllers.split(',').any(|name| name == "memory") => "memory.limit_in_bytes",
+            _ => return None,
+        };
+        // The limits of the ancestors apply too. Inside a container, the process's own group may be mounted as the root.
+        let files = Path::new(group)
+            .ancestors()
+            .map(|group| root.join(controllers).join(group).join(file));
+        files
+            .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok())
+            .min()
+    };
+    groups
+        .lines()
+        .filter_map(lowest_of)
+        .min()
+        .filter(|bytes| *bytes < UNLIMITED_MIN)
+}
+
+/// Returns the resident memory of this process without mapped files, which the kernel can take back.
+fn process_bytes() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let kib: u64 = status
+        .split_once("\nRssAnon:")?
+        .1
+        .split_whitespace()
+        .next()?
+        .parse()
+        .ok()?;
+    Some(kib << 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lowest_limit_of_a_control_group_and_its_ancestors_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("pod/memory.max", "1000\n"),
+            ("pod/server/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/old/memory.limit_in_bytes", "2000\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        let limit = |groups| lowest_limit(groups, root.path());
+        assert_eq!(limit("0::/pod/server\n"), Some(1000));
+        assert_eq!(limit("5:cpu:/pod\n4:memory:/old/hidden\n0::/\n"), Some(2000));
+        assert_eq!(limit("4:memory:/\n0::/\n"), None);
+        assert_eq!(lowest_limit("0::/\n", &root.path().join("pod")), Some(1000));
+    }
+}
