@@ -17,6 +17,7 @@ pub mod interop;
 mod javac;
 pub mod migration;
 pub mod report;
+pub mod room;
 pub mod runner;
 pub mod steps;
 

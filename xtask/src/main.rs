@@ -49,6 +49,8 @@ enum Command {
     Fuzz(fuzz::Options),
     /// Start an ensemble on this machine, report its leader, and stop the servers on Ctrl-C
     Ensemble(ensemble::Options),
+    /// Let servers of the release build run out of disk space and memory
+    Room(xtask::room::Options),
     /// Kill, pause and partition the servers of an ensemble under load, and check the replies that clients receive
     Chaos(chaos::Options),
     /// Run ensembles that mix zebu and Java servers, and migrate ensembles from one to the other
@@ -70,6 +72,7 @@ fn main() -> ExitCode {
         Command::Crash(options) => Ok(runner::crash(&workspace, &options)),
         Command::Bench(options) => bench::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),
+        Command::Room(options) => xtask::room::run(&workspace, &options),
         Command::Ensemble(options) => ensemble::run(&workspace, &options),
         Command::Chaos(options) => chaos::run(&workspace, &options),
         Command::Migrate(options) => runner::migrate(&workspace, &options),

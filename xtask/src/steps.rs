@@ -157,6 +157,13 @@ pub const STEPS: &[Step] = &[
         run: interop::crash::faults::run,
     },
     Step {
+        name: "room",
+        what: "servers on small volumes and under a memory limit refuse growth, stay up, and serve again when there is room",
+        needs: &[Need::Iproute2, Need::Java, Need::DebianZooKeeper],
+        machine: Machine::Alone("fills disks and memory at full speed"),
+        run: crate::room::step,
+    },
+    Step {
         name: "datadir",
         what: "data directories go between zebu and Java 3.8.0, 3.8 and 3.9, there and back, and all find the same in them",
         needs: &[

@@ -60,6 +60,30 @@ impl Disk {
         }
     }
 
+    /// Fills the disk so that `bytes` stay free.
+    ///
+    /// # Errors
+    /// If the filler file cannot be made, or less than `bytes` is free.
+    pub fn fill_but(&self, bytes: u64) -> Result<()> {
+        let ballast = File::create(self.folder.join(BALLAST))?;
+        let len = self.free_bytes()?.saturating_sub(bytes);
+        Ok(rustix::fs::fallocate(
+            ballast,
+            rustix::fs::FallocateFlags::empty(),
+            0,
+            len,
+        )?)
+    }
+
+    /// Returns the free space in bytes.
+    ///
+    /// # Errors
+    /// If the disk is no longer mounted.
+    pub fn free_bytes(&self) -> Result<u64> {
+        let stat = rustix::fs::statvfs(&self.folder)?;
+        Ok(stat.f_bavail * stat.f_frsize)
+    }
+
     /// Frees the space that [`Disk::fill`] used.
     ///
     /// # Errors

@@ -1,0 +1,104 @@
+//! Scenarios with a memory limit of 256 MiB.
+
+use std::fs;
+use std::io::Write as _;
+
+use super::*;
+
+const LIMIT_MIB: u64 = 256;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("small nodes fill the memory", ONE, |servers| nodes(servers, 1, 200)),
+    scenario("large nodes from many clients fill the memory", THREE, |servers| {
+        nodes(servers, 12, 500_000)
+    }),
+    scenario("watches fill the memory", ONE, watches),
+    scenario("the voter with the least memory bounds the tree", THREE, small_follower),
+];
+
+const fn scenario(name: &'static str, servers: &'static [Product], run: fn(&mut Servers) -> Result<()>) -> Scenario {
+    Scenario {
+        name,
+        servers,
+        volume_mib: 2000,
+        lines: &["memoryLimitInKb=262144"],
+        run,
+    }
+}
+
+/// Checks that a server's process has never been larger than its limit.
+fn check_peak(servers: &Servers, index: usize, limit_mib: u64) -> Result<()> {
+    let pid = servers.ensemble.members()[index].pid().context("no process")?;
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
+    let peak = status
+        .split_once("VmHWM:")
+        .and_then(|(_, rest)| rest.split_whitespace().next());
+    let peak_mib = peak.context("the server has ended")?.parse::<u64>()? >> 10;
+    println!("  server {} took at most {peak_mib} MiB", index + 1);
+    ensure!(peak_mib < limit_mib, "the limit is {limit_mib} MiB");
+    Ok(())
+}
+
+fn nodes(servers: &mut Servers, clients: usize, bytes: usize) -> Result<()> {
+    let all = 0..servers.disks.len();
+    let addresses = &servers.ensemble.clients();
+    let fill = move |client: usize| {
+        until("a create is refused", || {
+            let mut session = Session::open(addresses[client % addresses.len()], 20_000).ok()?;
+            until_refused(&mut session, |number| create(number * clients + client, bytes)).ok()
+        })
+    };
+    let count: usize = thread::scope(|scope| {
+        let writers: Vec<_> = (0..clients).map(|client| scope.spawn(move || fill(client))).collect();
+        let counts = writers
+            .into_iter()
+            .map(|writer| writer.join().expect("a writer does not panic"));
+        counts.sum::<Result<_>>()
+    })?;
+    for index in all.clone() {
+        servers.until_logged(index, "memory is nearly used up")?;
+        check_peak(servers, index, LIMIT_MIB)?;
+    }
+    all.clone().try_for_each(|index| servers.kill(index))?;
+    servers.ensemble.start()?;
+    send_all(&mut servers.session(0)?, (0..count / 2).map(delete))?;
+    all.into_iter().try_for_each(|index| {
+        servers.until_create_gives(index, 0)?;
+        check_peak(servers, index, LIMIT_MIB)
+    })
+}
+
+fn watches(servers: &mut Servers) -> Result<()> {
+    const EXISTS: i32 = 3;
+    let watch = |number: usize| Op::Odd {
+        number: EXISTS,
+        body: [&200_i32.to_be_bytes()[..], format!("/{number:0199}").as_bytes(), &[1]].concat(),
+    };
+    let mut greedy = servers.session(0)?;
+    until_refused(&mut greedy, watch)?;
+    servers.until_logged(0, "new watches are refused")?;
+    let mut modest = servers.session(0)?;
+    modest.must(&create(0, 0))?;
+    modest.must(&Op::GetAndWatch("/0".into()))?;
+    greedy.must(&Op::Get("/0".into()))?;
+    check_peak(servers, 0, LIMIT_MIB)
+}
+
+fn small_follower(servers: &mut Servers) -> Result<()> {
+    servers.kill(0)?;
+    let file = servers.ensemble.member(0).folder().join("zoo.cfg");
+    writeln!(
+        fs::OpenOptions::new().append(true).open(file)?,
+        "memoryLimitInKb=131072"
+    )?;
+    servers.ensemble.start()?;
+    servers.until_create_gives(0, 0)?;
+    let mut session = servers.session(2)?;
+    until_refused(&mut session, |number| create(number, 1000))?;
+    let root = Op::Get("/".into());
+    ensure!(
+        servers.session(0)?.must(&root)? == session.must(&root)?,
+        "the follower lacks nodes"
+    );
+    check_peak(servers, 0, LIMIT_MIB / 2)
+}
