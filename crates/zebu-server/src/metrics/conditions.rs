@@ -231,3 +231,6 @@ fn clients_ahead(facts: &Facts<'_>) -> Option<Condition> {
         "if the data was restored from files or emptied, restart these clients; the log has their addresses",
     ))
 }
+
+#[cfg(test)]
+mod tests;
