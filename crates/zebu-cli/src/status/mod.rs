@@ -181,6 +181,10 @@ fn unqueried_members(list: &QuorumConfig, seen: &[Seen], uses_tls: bool) -> Vec<
         port: one.server.port(),
     });
     let likely = verdict::likely_clients(list, missing, first, uses_tls);
-    let is_new = |server: &Server| !seen.iter().any(|one| one.server == *server);
+    // A wildcard stands for the server that has sent the list, which is not recognized unless it answers `conf`.
+    let is_same = |one: &Seen, server: &Server| {
+        one.server == *server || (one.configured.is_err() && verdict::is_wildcard(server.host()))
+    };
+    let is_new = |server: &Server| !seen.iter().any(|one| is_same(one, server));
     likely.into_iter().filter(is_new).take(ASKED_MAX).collect()
 }

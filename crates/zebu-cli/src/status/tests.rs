@@ -363,3 +363,11 @@ fn wildcard_in_the_own_line_of_each_server_is_no_difference() {
     }
     check(&seen, &[]);
 }
+
+#[test]
+fn server_with_a_wildcard_in_its_own_line_is_not_queried_twice() {
+    let mut list = list();
+    list.members.values_mut().next().unwrap().addresses[0].host = "0.0.0.0".to_owned();
+    let others = super::unqueried_members(&list, &three().map(only_srvr)[..2], false);
+    assert_eq!(others, [Server::new("zk3", 2181)]);
+}

@@ -491,7 +491,7 @@ fn completed(list: &QuorumConfig, other: &QuorumConfig) -> QuorumConfig {
     for (sid, member) in &mut list.members {
         let Some(theirs) = other.members.get(sid) else { continue };
         for (address, theirs) in member.addresses.iter_mut().zip(&theirs.addresses) {
-            if address.host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified()) {
+            if is_wildcard(&address.host) {
                 address.host.clone_from(&theirs.host);
             }
         }
@@ -500,6 +500,11 @@ fn completed(list: &QuorumConfig, other: &QuorumConfig) -> QuorumConfig {
         }
     }
     list
+}
+
+/// Returns whether a host is `0.0.0.0` or `::`.
+pub(super) fn is_wildcard(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified())
 }
 
 fn advice(refusal: &Refusal) -> String {
