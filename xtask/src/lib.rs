@@ -15,6 +15,7 @@ pub mod handover;
 pub mod install;
 pub mod interop;
 mod javac;
+pub mod limits;
 pub mod migration;
 pub mod report;
 pub mod room;

@@ -10,6 +10,7 @@ use xtask::ensemble;
 use xtask::fuzz;
 use xtask::handover;
 use xtask::interop::crash;
+use xtask::limits;
 use xtask::migration::{self, reconfiguration};
 use xtask::runner::{self, Selection};
 use zebu_testkit::workspace::Workspace;
@@ -53,6 +54,8 @@ enum Command {
     Room(xtask::room::Options),
     /// Kill, pause and partition the servers of an ensemble under load, and check the replies that clients receive
     Chaos(chaos::Options),
+    /// Fill the volumes and the memory of an ensemble, restore snapshots and kill members, while clients compete for a lock
+    Limits(limits::Options),
     /// Run ensembles that mix zebu and Java servers, and migrate ensembles from one to the other
     Migrate(migration::Options),
     /// Reconfigure ensembles under load, both with zebu servers only and with a mix of zebu and Java servers
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
         Command::Room(options) => xtask::room::run(&workspace, &options),
         Command::Ensemble(options) => ensemble::run(&workspace, &options),
         Command::Chaos(options) => chaos::run(&workspace, &options),
+        Command::Limits(options) => limits::run(&workspace, &options),
         Command::Migrate(options) => runner::migrate(&workspace, &options),
         Command::Reconfig(options) => runner::reconfig(&workspace, &options),
         Command::Handover(options) => handover::command(&workspace, &options),
