@@ -76,6 +76,10 @@ pub(crate) enum RestoreError {
     /// The disk has no room for the snapshot or for the changes.
     #[error("The disk has no room for {0}, and nothing has changed")]
     NoRoom(&'static str),
+    #[error(
+        "The memory limit leaves no room for the snapshot beside the server's data, and nothing has changed; raise the limit, or stop the servers and restore the files"
+    )]
+    NoMemory,
     /// Restoring the snapshot would change the tree. Only the leader can do that, and this server is not the leader.
     #[error("Only the leader restores snapshots, and nothing has changed; send this request to the leader")]
     NotLeading,

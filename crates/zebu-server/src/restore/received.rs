@@ -89,11 +89,17 @@ fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreEr
         settings,
         digest: None,
         tree: None,
+        measure_in_bytes: 0,
+        lacks_memory: false,
     };
     let recovered = Store::open(Arc::new(RealDisk), options).and_then(|store| store.recover(&mut sink));
+    if sink.lacks_memory {
+        return Err(RestoreError::NoMemory);
+    }
     let problem = match recovered {
         Ok(_) => match sink.tree {
-            Some(tree) => return Ok(tree),
+            Some(tree) if fits_into_memory(shared, &tree) => return Ok(tree),
+            Some(_) => return Err(RestoreError::NoMemory),
             None => format!("it has {length} bytes, and does not end like a snapshot"),
         },
         Err(StoreError::NoUsableSnapshot { newest, .. }) => match *newest {
@@ -106,6 +112,17 @@ fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreEr
         true => RestoreError::Interrupted("the server is stopping"),
         false => RestoreError::Unusable(problem),
     })
+}
+
+/// Returns whether the server's tree can grow to the size of `wanted` while both are in memory.
+fn fits_into_memory(shared: &Shared, wanted: &Tree) -> bool {
+    let memory = &shared.memory;
+    let growth = wanted
+        .memory_bytes()
+        .saturating_sub(shared.replica.read().tree().memory_bytes());
+    (growth == 0 || wanted.memory_bytes() <= memory.shares.data_bytes())
+        && !memory.is_critical()
+        && !memory.shares.is_critical(memory.used().process + growth)
 }
 
 /// The temporary directory, which is removed on drop.
@@ -151,6 +168,26 @@ struct Sink<'a> {
     loader: Loader,
     digest: Option<SnapshotDigest>,
     tree: Option<Tree>,
+    /// How much more may be loaded before the process is measured again.
+    measure_in_bytes: usize,
+    lacks_memory: bool,
+}
+
+impl Sink<'_> {
+    /// Counts a node or an ACL entry with this many bytes of text and data. Fails if memory is nearly used up.
+    fn count(&mut self, bytes: usize) -> Result<(), SinkError> {
+        const OVERHEAD_BYTES: usize = 100;
+        const MEASURE_EVERY_BYTES: usize = 1 << 20;
+        self.measure_in_bytes = self.measure_in_bytes.saturating_sub(bytes + OVERHEAD_BYTES);
+        if self.measure_in_bytes == 0 {
+            self.measure_in_bytes = MEASURE_EVERY_BYTES;
+            self.lacks_memory |= self.shared.memory.is_critical();
+        }
+        match self.lacks_memory {
+            true => Err("memory is nearly used up".into()),
+            false => Ok(()),
+        }
+    }
 }
 
 impl RecoverySink for Sink<'_> {
@@ -165,6 +202,9 @@ impl RecoverySink for Sink<'_> {
     }
 
     fn acl(&mut self, key: i64, acl: AclList) -> Result<(), SinkError> {
+        for entry in acl.entries().unwrap_or_default() {
+            self.count(entry.id.scheme.len() + entry.id.id.len())?;
+        }
         self.loader.acl(key, acl);
         Ok(())
     }
@@ -173,6 +213,7 @@ impl RecoverySink for Sink<'_> {
         if self.shared.is_stopping() {
             return Err("the server is stopping".into());
         }
+        self.count(node.path.len() + node.data.map_or(0, <[u8]>::len))?;
         Ok(self.loader.node(&node)?)
     }
 

@@ -217,6 +217,23 @@ fn holder_of_a_lock_stays_first_in_line() {
 }
 
 #[test]
+fn snapshot_beyond_the_memory_limit_changes_nothing() {
+    let (source, address) = start_with_superuser();
+    Client::new(source.address, 30_000).create("/large", &vec![1; 900_000], PERSISTENT);
+    let snapshot = snapshot(address);
+    let (running, address) = crate::admin::start_with_port(|config| {
+        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.memory_limit_bytes = Some(1 << 20);
+    });
+    let answer = restore(address, &snapshot);
+    assert!(
+        answer.status == 507 && answer.json()["error"].to_string().contains("memory"),
+        "{answer:?}"
+    );
+    assert_eq!(data(&mut Client::new(running.address, 30_000), "/large"), Err(NO_NODE));
+}
+
+#[test]
 fn unknown_parameter_changes_nothing() {
     let (running, address) = start_with_superuser();
     let empty = snapshot(address);

@@ -150,7 +150,7 @@ fn run(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) -> Result<Resto
 fn failure(shared: &Shared, error: &RestoreError) -> Answer {
     let status = match error {
         RestoreError::Unusable(_) | RestoreError::Incomplete => StatusCode::BAD_REQUEST,
-        RestoreError::NoRoom(_) => StatusCode::INSUFFICIENT_STORAGE,
+        RestoreError::NoRoom(_) | RestoreError::NoMemory => StatusCode::INSUFFICIENT_STORAGE,
         RestoreError::NotLeading | RestoreError::NotInterrupted => StatusCode::CONFLICT,
         RestoreError::Interrupted(_) => StatusCode::SERVICE_UNAVAILABLE,
         RestoreError::Disk(_) => StatusCode::INTERNAL_SERVER_ERROR,
