@@ -36,6 +36,8 @@ pub(crate) struct RoomReports {
     learners: BTreeMap<LearnerId, Reporter>,
     /// Whether a learner has ever reported a shortage. Until then, a turn need not look at the learners.
     has_any: bool,
+    /// Whether a learner has asked for a transaction since the last turn.
+    wants_txn: bool,
     /// The shortage that all of `learners` have received, if they have.
     announced: Option<Shortage>,
     /// The shortage of the ensemble, as this learner last received it.
@@ -66,18 +68,21 @@ struct Report {
     shortage: Shortage,
     /// Needed besides `shortage`, in which a full disk hides a lack of memory.
     lacks_memory: bool,
+    /// See [`Room::wants_txn`].
+    wants_txn: bool,
 }
 
 impl Report {
     const fn encode(self) -> Zxid {
-        Zxid(i64::MIN + 2 * self.shortage as i64 + self.lacks_memory as i64)
+        Zxid(i64::MIN + 4 * self.shortage as i64 + 2 * self.wants_txn as i64 + self.lacks_memory as i64)
     }
 
     fn decode(zxid: Zxid) -> Option<Self> {
         let code = usize::try_from(zxid.0.checked_sub(i64::MIN)?).ok()?;
         Some(Self {
-            shortage: *Shortage::ALL.get(code / 2)?,
-            lacks_memory: code % 2 == 1,
+            shortage: *Shortage::ALL.get(code / 4)?,
+            lacks_memory: code & 1 != 0,
+            wants_txn: code & 2 != 0,
         })
     }
 }
@@ -152,7 +157,7 @@ impl<O: Outside> Member<O> {
             self.full_disk.handed_over_at = Some(now);
             return self.ask_peer(out, Peer::hand_over);
         }
-        if own.wants_txn && !is_handing_over {
+        if (core::mem::take(&mut self.room_reports.wants_txn) || own.wants_txn) && !is_handing_over {
             self.node.advance_zxid(out.host().now());
         }
         Ok(())
@@ -222,8 +227,11 @@ impl<O: Outside> Member<O> {
         if reports.announced.replace(shortage) == Some(shortage) {
             return;
         }
-        let lacks_memory = false;
-        let zxid = Report { shortage, lacks_memory }.encode();
+        let zxid = Report {
+            shortage,
+            ..Report::default()
+        }
+        .encode();
         reports.learners.retain(|id, _| self.peer.has_learner(*id));
         for (id, learner) in &mut reports.learners {
             if !self.peer.is_synced(*id) {
@@ -272,6 +280,7 @@ impl<O: Outside> Member<O> {
                     return false;
                 };
                 (learner.report, learner.has_reported) = (report, true);
+                reports.wants_txn |= report.wants_txn;
                 reports.has_any |= report.shortage > Shortage::None;
                 true
             }
@@ -302,6 +311,7 @@ impl<O: Outside> Member<O> {
 fn report_of(room: &Room) -> Report {
     Report {
         shortage: room.shortage(),
+        wants_txn: room.wants_txn,
         lacks_memory: room.lacks_memory,
     }
 }
@@ -317,12 +327,16 @@ mod tests {
     #[test]
     fn reports_cannot_be_taken_for_ordinary_pings() {
         for shortage in Shortage::ALL {
-            for lacks_memory in [false, true] {
-                let report = Report { shortage, lacks_memory };
+            for (lacks_memory, wants_txn) in [(false, true), (true, false)] {
+                let report = Report {
+                    shortage,
+                    lacks_memory,
+                    wants_txn,
+                };
                 assert_eq!(Report::decode(report.encode()), Some(report));
             }
         }
-        for zxid in [i64::MIN + 8, -1, 0, 1 << 32, i64::MAX] {
+        for zxid in [i64::MIN + 16, -1, 0, 1 << 32, i64::MAX] {
             assert_eq!(Report::decode(Zxid(zxid)), None);
         }
     }

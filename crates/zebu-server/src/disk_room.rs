@@ -116,13 +116,24 @@ impl DiskRoom {
         measured.map(|place| place.less(0).free).min()
     }
 
-    /// Returns a warning for operators if a disk has less free space than its reserve.
+    /// Returns a warning for operators if something does not fit on a disk.
     pub(crate) fn warning(&self) -> Option<String> {
-        let free = self.free_bytes().filter(|_| self.is_low())?;
-        Some(format!(
-            "the disk is nearly full ({} MiB free); clients may be unable to write",
-            free >> 20
-        ))
+        let (free, room, state) = (self.free_bytes()? >> 20, self.room(), self.state());
+        let is_writing = self.account.lock().for_snapshot.is_some();
+        let consequence = if room.lacks_room_for_tree {
+            return Some(format!(
+                "the leader's tree does not fit on the disk ({free} MiB free) or in memory"
+            ));
+        } else if room.disk == Shortage::Exhausted {
+            "this server cannot log anything, and waits"
+        } else if room.disk == Shortage::Disk {
+            "clients may be unable to write"
+        } else if !is_writing && !state.data.takes_snapshot(state.snapshot_bytes) {
+            "the next snapshot does not fit, so the log keeps growing"
+        } else {
+            return None;
+        };
+        Some(format!("the disk is nearly full ({free} MiB free); {consequence}"))
     }
 
     /// Returns whether a file of this size can be written to `dataDir` without using the reserve.

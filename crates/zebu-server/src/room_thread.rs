@@ -126,6 +126,7 @@ fn purge(shared: &Shared) {
 /// Returns the disk space of the snapshots and logs that a purge would keep.
 fn stored_bytes(shared: &Shared) -> Option<u64> {
     let mut snapshots = shared.store.snapshots().ok()?;
+    snapshots.retain(|snapshot| !snapshot.is_copy());
     snapshots.truncate(shared.config.purge.snap_retain_count as usize);
     let (oldest, logs) = (snapshots.last()?.zxid, shared.store.logs().ok()?);
     let needed = logs.iter().rposition(|log| log.first <= oldest).unwrap_or(0);

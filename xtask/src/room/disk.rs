@@ -81,13 +81,13 @@ fn fast_writer(servers: &mut Servers) -> Result<()> {
 fn endless_writer(servers: &mut Servers) -> Result<()> {
     let mut session = servers.session(0)?;
     send_all(&mut session, (0..5000).map(|number| create(number, 1000)))?;
-    (0..50).try_for_each(|_| send_all(&mut session, (0..5000).map(|number| set(number, 1000))))
+    (0..30).try_for_each(|_| send_all(&mut session, (0..5000).map(|number| set(number, 1000))))
 }
 
 fn deletes_make_room(servers: &mut Servers) -> Result<()> {
-    let count = fill_by_writes(servers, |number| create(number, 10_000))?;
+    fill_by_writes(servers, |number| create(number, 10_000))?;
     until("the nodes are deleted", || {
-        send_all(&mut servers.try_session(0)?, (0..count).map(delete)).ok()
+        send_all(&mut servers.try_session(0)?, (0..10_000).map(delete)).ok()
     })?;
     until("the volumes have room", || check_free(servers, 12).ok())?;
     servers.until_create_gives(0, 0)

@@ -93,6 +93,7 @@ const CHECKS: &[(&str, Check)] = &[
     ("tree_differs", tree_differs),
     ("restore", restore),
     ("disk", disk),
+    ("memory", memory),
     ("clients_ahead", clients_ahead),
 ];
 
@@ -220,6 +221,16 @@ fn disk(facts: &Facts<'_>) -> Option<Condition> {
     };
     let remedy = "delete other files, run zebu purge, or enlarge the volume";
     Some(severity.because(room.warning()?, remedy))
+}
+
+fn memory(facts: &Facts<'_>) -> Option<Condition> {
+    let memory = &facts.shared.memory;
+    let severity = if memory.refuses() {
+        Severity::Problem
+    } else {
+        Severity::Warning
+    };
+    Some(severity.because(memory.warning()?, "delete nodes, use fewer watches, or raise the limit"))
 }
 
 /// This is only a warning, because any client can claim any zxid.
