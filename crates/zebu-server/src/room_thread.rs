@@ -65,25 +65,32 @@ fn run(shared: &Shared, is_stopped: &AtomicBool) {
         .interval_ms
         .map(|ms| Duration::from_millis(ms.get()));
     let mut purge_at = interval.map(|_| Instant::now());
-    let mut was_tight = false;
+    let (mut was_tight, mut was_stuck) = (false, false);
     loop {
         disks.measure_all();
         if purge_at.is_some_and(|at| at <= Instant::now()) || disks.wants_purge() {
-            disks.purge_with(|| purge(shared));
+            disks.purge_with(|| purge(shared, disks.state().retained));
             purge_at = interval.map(|interval| Instant::now() + interval);
         }
-        disks.set_stored_bytes(disks.is_low().then(|| stored_bytes(shared)).flatten());
-        let state = disks.state();
+        let (state, is_stuck) = (disks.state(), !disks.room().may_join());
+        let stored = (is_stuck || disks.is_low()).then(|| stored_bytes(shared)).flatten();
+        disks.set_stored_bytes(stored);
+        if is_stuck
+            && !was_stuck
+            && let Some(retain) = stored.and_then(|stored| state.retained_when_stuck(stored))
+        {
+            disks.purge_with(|| purge(shared, retain));
+        }
         let is_tight = measure_memory(shared)
             || [state.data, state.log()]
                 .iter()
                 .any(|volume| volume.free / 4 < volume.reserve)
-            || !disks.room().may_join();
+            || is_stuck;
         if is_tight || was_tight {
             // The node thread acts on the measurements after each batch of events.
             shared.queue.wake();
         }
-        was_tight = is_tight;
+        (was_tight, was_stuck) = (is_tight, is_stuck);
         let pause = if is_tight { ALERT } else { RELAXED };
         thread::park_timeout(pause.min(interval.unwrap_or(pause)));
         if is_stopped.load(Ordering::Acquire) {
@@ -105,10 +112,9 @@ fn measure_memory(shared: &Shared) -> bool {
     shared.memory.used().process > limit / 4
 }
 
-fn purge(shared: &Shared) {
+fn purge(shared: &Shared, retain: u64) {
     let _deleting = activity::during(Activity::Purge);
-    let retain = shared.config.purge.snap_retain_count as usize;
-    match shared.store.purge(retain) {
+    match shared.store.purge(usize::try_from(retain).unwrap_or(usize::MAX)) {
         Ok(purged) if purged.paths.is_empty() => {}
         Ok(purged) => {
             tracing::info!(

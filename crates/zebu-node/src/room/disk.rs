@@ -64,6 +64,8 @@ impl Volume {
     #[must_use]
     pub fn takes_snapshot(&self, bytes: u64) -> bool {
         let kept = self.reserve.min(Self::default_reserve(self.total)) / 2;
+        // Below that, a snapshot may still take a small part of what is left.
+        let kept = kept.min(bytes.saturating_mul(16));
         self.free >= bytes.saturating_add(kept) && self.continues_snapshot(bytes)
     }
 
@@ -194,6 +196,15 @@ impl DiskState {
         is_worthwhile && self.data.takes_snapshot(self.snapshot_bytes)
     }
 
+    /// Returns how many snapshots a purge keeps if the server cannot log anything, or `None` if it must only wait.
+    ///
+    /// The others can write on until a follower's own files fill its volume. It could then neither log their deletes
+    /// nor take the snapshot that replaces its oldest one. So it removes the oldest one first.
+    #[must_use]
+    pub fn retained_when_stuck(&self, stored_bytes: u64) -> Option<u64> {
+        (self.may_purge && self.retained > 2 && stored_bytes > self.log().total / 2).then(|| self.retained - 1)
+    }
+
     /// Size of the retained snapshots and the one that is being written.
     const fn kept_snapshot_bytes(&self) -> u64 {
         self.snapshot_bytes.saturating_mul(self.retained + 1)
@@ -278,6 +289,15 @@ mod tests {
         assert!(state(9 * MIB, 100 * MIB, MIB).wants_renewal(80 * MIB));
         assert!(!state(9 * MIB, 100 * MIB, MIB).wants_renewal(4 * MIB));
         assert!(!state(9 * MIB, 100 * MIB, 8 * MIB).wants_renewal(80 * MIB));
+    }
+
+    #[test]
+    fn oldest_snapshot_gives_way_only_if_the_own_files_fill_the_volume() {
+        let mut state = state(0, 100 * MIB, 25 * MIB);
+        assert_eq!(state.retained_when_stuck(99 * MIB), None);
+        state.may_purge = true;
+        assert_eq!(state.retained_when_stuck(99 * MIB), Some(2));
+        assert_eq!(state.retained_when_stuck(10 * MIB), None);
     }
 
     /// Writes ten times the size of the volume, and purges after each snapshot. Returns whether no write was refused.

@@ -440,7 +440,7 @@ mod tests {
         inform(&mut many, 0..1);
         assert_eq!(sent(&many), [0, 0, 0, 0, 1]);
         many.send(LearnerId(1), &LeaderMessage::Sync);
-        many.flush(NOW);
+        many.flush(NOW, MemoryShares::UNLIMITED);
         assert_eq!(sent(&many), [0, 2, 0, 0, 1], "a client awaits the sync");
     }
 
