@@ -49,8 +49,8 @@ struct Account {
     last_snapshot: (u64, u64),
     /// Number of snapshots that have ended since the last purge began.
     unpurged: u64,
-    /// Size of the files that a purge keeps. Known only during a shortage, and not right after a snapshot.
-    stored_bytes: Option<u64>,
+    /// Known only while room is scarce, and not right after a snapshot.
+    stored: Option<Stored>,
     /// Number of snapshots during this shortage since the tree last shrank by an eighth, and the size of the tree then.
     /// Bounds the renewals if the estimate of their effect is wrong.
     renewed: (u64, u64),
@@ -64,6 +64,14 @@ struct Place {
     measured: Option<(Volume, Instant, u64)>,
     /// Bytes written since the server started.
     written: u64,
+}
+
+/// The snapshots and logs in the server's directories.
+#[derive(Clone, Copy)]
+pub(crate) struct Stored {
+    pub(crate) snapshots: u64,
+    /// Size of the files that a purge keeps.
+    pub(crate) kept_bytes: u64,
 }
 
 /// The last failed attempt to store a leader's tree.
@@ -128,7 +136,7 @@ impl DiskRoom {
             "this server cannot log anything, and waits"
         } else if room.disk == Shortage::Disk {
             "clients may be unable to write"
-        } else if !is_writing && !state.data.takes_snapshot(state.snapshot_bytes) {
+        } else if !is_writing && !state.takes_snapshot() {
             "the next snapshot does not fit, so the log keeps growing"
         } else {
             return None;
@@ -172,9 +180,9 @@ impl DiskRoom {
     pub(crate) fn wants_renewal(&self) -> bool {
         let account = self.account.lock();
         let stored = account
-            .stored_bytes
+            .stored
             .filter(|_| account.shortage > Shortage::None && account.renewed.0 <= self.retained);
-        stored.is_some_and(|stored| self.state_of(&account).wants_renewal(stored))
+        stored.is_some_and(|stored| self.state_of(&account).wants_renewal(stored.kept_bytes))
     }
 
     // The log.
@@ -234,7 +242,7 @@ impl DiskRoom {
         self.change(|account| {
             account.unpurged += 1;
             account.renewed.0 += 1;
-            (account.for_snapshot, account.stored_bytes) = (None, None);
+            (account.for_snapshot, account.stored) = (None, None);
         });
         if let Some(purger) = self.purger.get() {
             purger.unpark();
@@ -259,8 +267,8 @@ impl DiskRoom {
         self.change(|account| account.unpurged -= before);
     }
 
-    pub(crate) fn set_stored_bytes(&self, bytes: Option<u64>) {
-        self.account.lock().stored_bytes = bytes;
+    pub(crate) fn set_stored(&self, stored: Option<Stored>) {
+        self.account.lock().stored = stored;
     }
 
     // The leader's tree.
@@ -354,6 +362,7 @@ impl DiskRoom {
             snapshot_bytes: account.snapshot_bytes(),
             retained: self.retained,
             may_purge: self.may_purge,
+            is_purged: account.stored.is_some_and(|stored| stored.snapshots == self.retained),
             has_unpurged: account.unpurged > 0 || account.for_snapshot.is_some(),
         }
     }

@@ -462,7 +462,7 @@ impl ServerHost {
         if request.is_none() && !is_due() {
             return;
         }
-        if !disks.data.takes_snapshot(disks.snapshot_bytes) {
+        if !disks.takes_snapshot() {
             return self.snapshots.wait_for_room(disks.snapshot_bytes, request);
         }
         let is_begun = {

@@ -7,6 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use crate::activity::{self, Activity};
+use crate::disk_room::Stored;
 use crate::leftovers;
 use crate::shared::Shared;
 use crate::thread::guarded;
@@ -73,19 +74,19 @@ fn run(shared: &Shared, is_stopped: &AtomicBool) {
             purge_at = interval.map(|interval| Instant::now() + interval);
         }
         let (state, is_stuck) = (disks.state(), !disks.room().may_join());
-        let stored = (is_stuck || disks.is_low()).then(|| stored_bytes(shared)).flatten();
-        disks.set_stored_bytes(stored);
+        let is_scarce = is_stuck
+            || state.data.free.saturating_sub(state.snapshot_bytes) / 4 < state.data.reserve
+            || state.log().free / 4 < state.log().reserve;
+        let is_in_reserve = is_stuck || disks.is_low() || state.data.spare() < state.snapshot_bytes;
+        let stored = is_in_reserve.then(|| stored(shared)).flatten();
+        disks.set_stored(stored);
         if is_stuck
             && !was_stuck
-            && let Some(retain) = stored.and_then(|stored| state.retained_when_stuck(stored))
+            && let Some(retain) = stored.and_then(|stored| state.retained_when_stuck(stored.kept_bytes))
         {
             disks.purge_with(|| purge(shared, retain));
         }
-        let is_tight = measure_memory(shared)
-            || [state.data, state.log()]
-                .iter()
-                .any(|volume| volume.free / 4 < volume.reserve)
-            || is_stuck;
+        let is_tight = measure_memory(shared) || is_scarce;
         if is_tight || was_tight {
             // The node thread acts on the measurements after each batch of events.
             shared.queue.wake();
@@ -129,10 +130,10 @@ fn purge(shared: &Shared, retain: u64) {
     }
 }
 
-/// Returns the disk space of the snapshots and logs that a purge would keep.
-fn stored_bytes(shared: &Shared) -> Option<u64> {
+fn stored(shared: &Shared) -> Option<Stored> {
     let mut snapshots = shared.store.snapshots().ok()?;
     snapshots.retain(|snapshot| !snapshot.is_copy());
+    let count = snapshots.len() as u64;
     snapshots.truncate(shared.config.purge.snap_retain_count as usize);
     let (oldest, logs) = (snapshots.last()?.zxid, shared.store.logs().ok()?);
     let needed = logs.iter().rposition(|log| log.first <= oldest).unwrap_or(0);
@@ -146,5 +147,8 @@ fn stored_bytes(shared: &Shared) -> Option<u64> {
         Some((path, offset)) if **path == *log.path => Some(*offset),
         _ => Some(log.len.min(std::fs::metadata(&log.path).ok()?.blocks() * 512)),
     });
-    Some(log_bytes.chain(snapshots.iter().map(|snapshot| snapshot.len)).sum())
+    Some(Stored {
+        snapshots: count,
+        kept_bytes: log_bytes.chain(snapshots.iter().map(|snapshot| snapshot.len)).sum(),
+    })
 }

@@ -5,7 +5,7 @@
 //! 1. Snapshots of a large tree are no longer postponed, and then come earlier than `snapCount` says. Only newer
 //!    snapshots let a purge remove logs.
 //! 2. A server that may purge does so after each snapshot.
-//! 3. At the reserve, writes are refused. Deletes and sessions may use the reserve, and snapshots half of it.
+//! 3. At the reserve, writes are refused. Deletes and sessions may use the reserve, and so may snapshots.
 //! 4. At [`FLOOR_BYTES`], deletes and new sessions stop.
 //! 5. A batch that does not fit waits, as it would for a slow disk.
 
@@ -59,16 +59,6 @@ impl Volume {
         self.free >= bytes.saturating_add(BATCH_MARGIN_BYTES)
     }
 
-    /// Returns whether a snapshot of this size may begin. It may use half of the reserve, because without the snapshot
-    /// no log could ever be removed.
-    #[must_use]
-    pub fn takes_snapshot(&self, bytes: u64) -> bool {
-        let kept = self.reserve.min(Self::default_reserve(self.total)) / 2;
-        // Below that, a snapshot may still take a small part of what is left.
-        let kept = kept.min(bytes.saturating_mul(16));
-        self.free >= bytes.saturating_add(kept) && self.continues_snapshot(bytes)
-    }
-
     /// Returns whether a snapshot that has begun may write this many more bytes.
     #[must_use]
     pub fn continues_snapshot(&self, bytes: u64) -> bool {
@@ -106,6 +96,8 @@ pub struct DiskState {
     pub may_purge: bool,
     /// Whether a snapshot has been taken since the last purge, or is being taken. Otherwise a purge would find nothing.
     pub has_unpurged: bool,
+    /// Whether exactly the retained snapshots exist, so that only another one lets a purge make room.
+    pub is_purged: bool,
 }
 
 impl DiskState {
@@ -159,7 +151,7 @@ impl DiskState {
         self.may_purge && self.has_unpurged && is_tight
     }
 
-    /// Returns whether a snapshot is due. It can begin once [`Volume::takes_snapshot`] agrees.
+    /// Returns whether a snapshot is due. It can begin once [`DiskState::takes_snapshot`] agrees.
     ///
     /// Java ZooKeeper follows `snapCount` alone, so under load it writes a large tree again and again. Postponing keeps
     /// the work for snapshots proportional to the writes, but makes the logs longer that a purge must keep. So it is
@@ -183,6 +175,20 @@ impl DiskState {
         since.log_bytes >= affordable.max(worthwhile).max(EARLY_LOG_BYTES_MIN)
     }
 
+    /// Returns whether the next snapshot may begin. It may use half of the reserve, or a small part of what is left below
+    /// that. If the volume would stay full for good without the snapshot, it may use nearly all.
+    #[must_use]
+    pub fn takes_snapshot(&self) -> bool {
+        let (data, bytes) = (self.data, self.snapshot_bytes);
+        let half = data.reserve.min(Volume::default_reserve(data.total)) / 2;
+        let kept = if self.is_purged {
+            0
+        } else {
+            half.min(bytes.saturating_mul(16))
+        };
+        data.free >= bytes.saturating_add(kept) && data.continues_snapshot(bytes)
+    }
+
     /// Returns whether a server that refuses writes should take snapshots anyway, until all retained ones are new.
     ///
     /// A purge keeps the newest snapshots and their logs, however large they are. Without writes no snapshot is ever
@@ -193,7 +199,7 @@ impl DiskState {
         let renewed = self.snapshot_bytes.saturating_mul(self.retained);
         let is_worthwhile =
             stored_bytes.saturating_sub(renewed) > (self.log().reserve / 4).max(renewed / 16).max(EARLY_LOG_BYTES_MIN);
-        is_worthwhile && self.data.takes_snapshot(self.snapshot_bytes)
+        is_worthwhile && self.takes_snapshot()
     }
 
     /// Returns how many snapshots a purge keeps if the server cannot log anything, or `None` if it must only wait.
@@ -228,6 +234,7 @@ mod tests {
             retained: 3,
             may_purge: false,
             has_unpurged: false,
+            is_purged: false,
         }
     }
 
@@ -300,6 +307,14 @@ mod tests {
         assert_eq!(state.retained_when_stuck(10 * MIB), None);
     }
 
+    #[test]
+    fn snapshot_uses_the_whole_reserve_only_if_nothing_else_can_be_purged() {
+        let mut state = state(18 * MIB, 100 * MIB, 16 * MIB);
+        assert!(!state.takes_snapshot());
+        state.is_purged = true;
+        assert!(state.takes_snapshot());
+    }
+
     /// Writes ten times the size of the volume, and purges after each snapshot. Returns whether no write was refused.
     fn runs_for_ever(mut state: DiskState, scheduled_bytes: u64) -> bool {
         // The log before the oldest snapshot, and the log after each snapshot.
@@ -313,7 +328,7 @@ mod tests {
                 is_scheduled: logs[newest] >= scheduled_bytes,
                 ..scheduled(logs[newest])
             };
-            if state.wants_snapshot(since) && state.data.takes_snapshot(state.snapshot_bytes) {
+            if state.wants_snapshot(since) && state.takes_snapshot() {
                 logs.push_back(0);
                 if newest as u64 == state.retained {
                     logs.pop_front();
