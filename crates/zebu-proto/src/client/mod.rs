@@ -9,6 +9,7 @@
 
 mod connect;
 mod event;
+mod frame;
 mod lost_watches;
 mod multi;
 mod reply;
@@ -16,12 +17,11 @@ mod request;
 
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::{EventType, WatchedEvent};
+pub use frame::{RequestBatch, RequestFrame, RequestHeader};
 pub use lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 pub use multi::{MultiHeader, MultiOp, MultiRequest};
 pub use reply::ReplyHeader;
-pub use request::{
-    AddWatchMode, CreateRequest, Request, RequestBatch, RequestFrame, RequestHeader, SetWatches, WatcherType,
-};
+pub use request::{AddWatchMode, CreateRequest, Request, SetWatches, WatcherType};
 
 /// Default maximum size of a frame that a server reads, in bytes (`jute.maxbuffer`).
 pub const FRAME_BYTES_MAX: usize = 0xf_ffff;
