@@ -10,44 +10,10 @@ use base64::engine::general_purpose::STANDARD;
 use sha1::{Digest, Sha1};
 use sha2::{Sha224, Sha256, Sha384, Sha512};
 use sha3::{Sha3_224, Sha3_256, Sha3_384, Sha3_512};
+pub use zebu_proto::DigestAlgorithm;
 use zebu_proto::Id;
 use zebu_tree::Settings;
 use zebu_tree::access::{DIGEST, IP, SUPER};
-
-/// Hash function for the digest scheme (`DigestAuthenticationProvider.digestAlg`). All servers in an ensemble must use
-/// the same one.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the algorithms' own")]
-pub enum DigestAlgorithm {
-    Md5,
-    #[default]
-    Sha1,
-    Sha224,
-    Sha256,
-    Sha384,
-    Sha512,
-    Sha3_224,
-    Sha3_256,
-    Sha3_384,
-    Sha3_512,
-}
-
-impl DigestAlgorithm {
-    fn hash(self, bytes: &[u8]) -> Vec<u8> {
-        match self {
-            Self::Md5 => md5::Md5::digest(bytes).to_vec(),
-            Self::Sha1 => Sha1::digest(bytes).to_vec(),
-            Self::Sha224 => Sha224::digest(bytes).to_vec(),
-            Self::Sha256 => Sha256::digest(bytes).to_vec(),
-            Self::Sha384 => Sha384::digest(bytes).to_vec(),
-            Self::Sha512 => Sha512::digest(bytes).to_vec(),
-            Self::Sha3_224 => Sha3_224::digest(bytes).to_vec(),
-            Self::Sha3_256 => Sha3_256::digest(bytes).to_vec(),
-            Self::Sha3_384 => Sha3_384::digest(bytes).to_vec(),
-            Self::Sha3_512 => Sha3_512::digest(bytes).to_vec(),
-        }
-    }
-}
 
 /// Authentication settings.
 #[derive(Clone, Debug, Default)]
@@ -88,7 +54,7 @@ pub fn digest(algorithm: DigestAlgorithm, user_and_password: &str) -> String {
     let user = user_and_password.split(':').next().unwrap_or_default();
     let mut digest = String::from(user);
     digest.push(':');
-    STANDARD.encode_string(algorithm.hash(user_and_password.as_bytes()), &mut digest);
+    STANDARD.encode_string(hash(algorithm, user_and_password.as_bytes()), &mut digest);
     digest
 }
 
@@ -100,6 +66,21 @@ pub fn user_name<'a>(id: &'a Id, settings: &Settings) -> &'a str {
         _ if id.scheme != IP && !settings.has_scheme(&id.scheme) => "",
         Some((user, _)) if id.scheme == DIGEST => user,
         _ => &id.id,
+    }
+}
+
+fn hash(algorithm: DigestAlgorithm, bytes: &[u8]) -> Vec<u8> {
+    match algorithm {
+        DigestAlgorithm::Md5 => md5::Md5::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha1 => Sha1::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha224 => Sha224::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha256 => Sha256::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha384 => Sha384::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha512 => Sha512::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha3_224 => Sha3_224::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha3_256 => Sha3_256::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha3_384 => Sha3_384::digest(bytes).to_vec(),
+        DigestAlgorithm::Sha3_512 => Sha3_512::digest(bytes).to_vec(),
     }
 }
 

@@ -215,6 +215,14 @@ impl RequestedAcl {
             Err(error) => Err(error),
         }
     }
+
+    /// Appends the list. An invalid list is written as a null vector.
+    pub fn encode(&self, out: &mut impl Write) {
+        match self {
+            Self::List(list) => list.encode(out),
+            Self::Invalid => out.int(-1),
+        }
+    }
 }
 
 /// Reads entries whose strings may be null. Returns `None` if the list or a scheme is null.

@@ -13,6 +13,7 @@ extern crate alloc;
 
 pub mod acl;
 pub mod client;
+mod digest_algorithm;
 mod error_code;
 mod ids;
 pub mod jute;
@@ -29,6 +30,7 @@ pub mod txn;
 mod value;
 
 pub use acl::{Acl, AclList, Id, Perms, RequestedAcl};
+pub use digest_algorithm::DigestAlgorithm;
 pub use error_code::ErrorCode;
 pub use ids::{Epoch, Millis, SessionId, Sid, WallMillis, Xid, Zxid};
 pub use op::{CreateMode, OpCode};

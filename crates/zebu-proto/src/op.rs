@@ -45,6 +45,7 @@ pub enum OpCode {
 impl OpCode {
     /// The operation with this opcode, if one exists.
     #[must_use]
+    #[inline]
     pub const fn from_i32(code: i32) -> Option<Self> {
         Some(match code {
             0 => Self::Notification,
@@ -126,6 +127,86 @@ impl OpCode {
                 | Self::CreateSession
                 | Self::CloseSession
         )
+    }
+
+    /// Whether the operation is one of the four that create a node.
+    #[must_use]
+    pub const fn is_create(self) -> bool {
+        matches!(
+            self,
+            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl
+        )
+    }
+
+    /// Whether the operation authenticates the client.
+    #[must_use]
+    pub const fn proves_identity(self) -> bool {
+        matches!(self, Self::Auth | Self::Sasl)
+    }
+
+    /// Whether the operation is a read that can take time proportional to the size of the tree, even if its request and
+    /// reply are small. `multiRead` is one of these, because it may build a huge reply only to discard it as too large.
+    #[must_use]
+    pub const fn is_costly(self) -> bool {
+        matches!(self, Self::GetAllChildrenNumber | Self::GetEphemerals | Self::MultiRead)
+    }
+
+    /// Whether the operation re-registers watches from an earlier connection.
+    #[must_use]
+    pub const fn sets_watches(self) -> bool {
+        matches!(self, Self::SetWatches | Self::SetWatches2)
+    }
+
+    /// Whether the reply contains a list of children or an ACL, which may be long.
+    #[must_use]
+    pub const fn has_listing(self) -> bool {
+        matches!(self, Self::GetChildren | Self::GetChildren2 | Self::GetAcl)
+    }
+
+    /// The abbreviation that the four-letter word `cons` shows for the last operation of a connection, if there is one.
+    #[must_use]
+    pub const fn abbreviation(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Ping => "PING",
+            Self::CreateSession => "SESS",
+            Self::Multi => "MULT",
+            Self::MultiRead => "MLTR",
+            Self::Create | Self::Create2 | Self::CreateTtl | Self::CreateContainer => "CREA",
+            Self::Delete | Self::DeleteContainer => "DELE",
+            Self::SetData => "SETD",
+            Self::Reconfig => "RECO",
+            Self::SetAcl => "SETA",
+            Self::CloseSession => "CLOS",
+            Self::Sync => "SYNC",
+            Self::Check => "CHEC",
+            Self::Exists => "EXIS",
+            Self::GetData => "GETD",
+            Self::SetWatches => "SETW",
+            Self::SetWatches2 => "STW2",
+            Self::AddWatch => "ADDW",
+            Self::GetAcl => "GETA",
+            Self::GetChildren | Self::GetChildren2 => "GETC",
+            Self::GetAllChildrenNumber => "GETACN",
+            Self::CheckWatches => "CHKW",
+            Self::RemoveWatches => "REMW",
+            Self::WhoAmI => "HOMI",
+            Self::GetEphemerals => "GETE",
+            Self::Auth | Self::Sasl | Self::Notification | Self::Error => return None,
+        })
+    }
+
+    /// The operation's name in the audit log, or `None` if the operation is not audited.
+    #[must_use]
+    pub const fn audit_name(self) -> Option<&'static str> {
+        Some(match self {
+            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl => "create",
+            Self::Delete => "delete",
+            Self::SetData => "setData",
+            Self::SetAcl => "setAcl",
+            Self::Multi => "multiOperation",
+            Self::Reconfig => "reconfig",
+            _ => return None,
+        })
     }
 }
 

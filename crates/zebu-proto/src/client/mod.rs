@@ -5,7 +5,7 @@
 //! | first, client to server | [`ConnectRequest`] |
 //! | first, server to client | [`ConnectResponse`] |
 //! | later, client to server | [`RequestHeader`], then the [`Request`]'s record |
-//! | later, server to client | [`ReplyHeader`], then a record, absent on error |
+//! | later, server to client | [`ReplyHeader`], then a [`response`] record, absent on error |
 
 mod connect;
 mod event;
@@ -14,6 +14,7 @@ mod lost_watches;
 mod multi;
 mod reply;
 mod request;
+pub mod response;
 
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::{EventType, WatchedEvent};

@@ -147,9 +147,7 @@ impl<'a> MultiRequest<'a> {
     fn decode_element(kind: i32, reader: &mut Reader<'a>) -> Result<MultiOp<'a>, DecodeError> {
         let unknown = reader.error("type", DecodeErrorKind::Unknown(kind));
         Ok(match OpCode::from_i32(kind).ok_or(unknown)? {
-            op @ (OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl) => {
-                MultiOp::Create(CreateRequest::decode(op, reader)?)
-            }
+            op if op.is_create() => MultiOp::Create(CreateRequest::decode(op, reader)?),
             OpCode::Delete => MultiOp::Delete {
                 path: reader.required_string("path")?,
                 version: reader.int("version")?,

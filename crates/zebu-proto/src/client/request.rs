@@ -3,10 +3,11 @@
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
+use super::frame::RequestHeader;
 use super::lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 use super::multi::MultiRequest;
-use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
-use crate::{OpCode, RequestedAcl, Zxid};
+use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write, begin_frame, end_frame};
+use crate::{OpCode, RequestedAcl, Xid, Zxid};
 
 /// The request record for create, create2, createContainer and createTTL.
 ///
@@ -51,10 +52,7 @@ impl<'a> CreateRequest<'a> {
     pub fn encode(&self, out: &mut impl Write) {
         out.string(&self.path);
         out.buffer(self.data);
-        match &self.acl {
-            RequestedAcl::List(list) => list.encode(out),
-            RequestedAcl::Invalid => out.int(-1),
-        }
+        self.acl.encode(out);
         out.int(self.flags);
         if self.op == OpCode::CreateTtl {
             out.long(self.ttl_ms);
@@ -99,6 +97,22 @@ impl<'a> SetWatches<'a> {
             list.push(path);
         }
         Ok(set)
+    }
+
+    /// Appends the record for operation `op`. Only [`OpCode::SetWatches2`] includes the persistent watches.
+    pub fn encode(&self, op: OpCode, out: &mut impl Write) {
+        out.long(self.relative_zxid.0);
+        let mut list = |paths: &[Cow<'_, str>]| {
+            out.length(paths.len());
+            paths.iter().for_each(|path| out.string(path));
+        };
+        list(&self.data);
+        list(&self.exist);
+        list(&self.child);
+        if op == OpCode::SetWatches2 {
+            list(&self.persistent);
+            list(&self.persistent_recursive);
+        }
     }
 }
 
@@ -321,5 +335,250 @@ impl<'a> Request<'a> {
                 return Err(reader.error("type", DecodeErrorKind::Unknown(op.code())));
             }
         })
+    }
+
+    /// Returns the opcode for the request's header.
+    #[must_use]
+    pub const fn op(&self) -> OpCode {
+        match self {
+            Self::Create(create) => create.op,
+            Self::Delete { .. } => OpCode::Delete,
+            Self::Exists { .. } => OpCode::Exists,
+            Self::GetData { .. } => OpCode::GetData,
+            Self::SetData { .. } => OpCode::SetData,
+            Self::GetAcl { .. } => OpCode::GetAcl,
+            Self::SetAcl { .. } => OpCode::SetAcl,
+            Self::GetChildren { .. } => OpCode::GetChildren,
+            Self::GetChildren2 { .. } => OpCode::GetChildren2,
+            Self::GetAllChildrenNumber { .. } => OpCode::GetAllChildrenNumber,
+            Self::Sync { .. } => OpCode::Sync,
+            Self::Ping => OpCode::Ping,
+            Self::CloseSession => OpCode::CloseSession,
+            Self::Multi(_) => OpCode::Multi,
+            Self::MultiRead(_) => OpCode::MultiRead,
+            Self::Reconfig { .. } => OpCode::Reconfig,
+            Self::CheckWatches { .. } => OpCode::CheckWatches,
+            Self::RemoveWatches { .. } => OpCode::RemoveWatches,
+            Self::Auth { .. } => OpCode::Auth,
+            Self::Sasl { .. } => OpCode::Sasl,
+            // Servers before 3.6 support only `SetWatches`, so use it unless there are persistent watches.
+            Self::SetWatches(watches) if watches.persistent.is_empty() && watches.persistent_recursive.is_empty() => {
+                OpCode::SetWatches
+            }
+            Self::SetWatches(_) => OpCode::SetWatches2,
+            Self::AddWatch { .. } => OpCode::AddWatch,
+            Self::GetEphemerals { .. } => OpCode::GetEphemerals,
+            Self::WhoAmI => OpCode::WhoAmI,
+        }
+    }
+
+    /// Appends a whole frame: length, header and record.
+    pub fn encode_frame(&self, xid: Xid, out: &mut Vec<u8>) {
+        let start = begin_frame(out);
+        let op = self.op().code();
+        RequestHeader { xid, op }.encode(out);
+        self.encode(out);
+        end_frame(out, start);
+    }
+
+    /// Returns the request's record, without a header.
+    #[must_use]
+    pub fn to_vec(&self) -> Vec<u8> {
+        let mut out = Vec::new();
+        self.encode(&mut out);
+        out
+    }
+
+    /// Appends the request's record. An unknown watch type or mode is written as a number that has no meaning.
+    ///
+    /// Source: `zookeeper.jute`, package `org.apache.zookeeper.proto`.
+    pub fn encode(&self, out: &mut impl Write) {
+        match self {
+            Self::Create(create) => create.encode(out),
+            Self::Delete { path, version } => {
+                out.string(path);
+                out.int(*version);
+            }
+            Self::Exists { path, watch }
+            | Self::GetData { path, watch }
+            | Self::GetChildren { path, watch }
+            | Self::GetChildren2 { path, watch } => {
+                out.string(path);
+                out.bool(*watch);
+            }
+            Self::SetData { path, data, version } => {
+                out.string(path);
+                out.buffer(*data);
+                out.int(*version);
+            }
+            Self::GetAcl { path } | Self::GetAllChildrenNumber { path } => out.string(path),
+            Self::SetAcl { path, acl, version } => {
+                out.string(path);
+                acl.encode(out);
+                out.int(*version);
+            }
+            Self::Sync { path } => out.optional_string(path.as_deref()),
+            Self::GetEphemerals { prefix } => out.optional_string(prefix.as_deref()),
+            Self::Ping | Self::CloseSession | Self::WhoAmI => {}
+            Self::Multi(multi) | Self::MultiRead(multi) => multi.encode(out),
+            Self::Reconfig {
+                joining,
+                leaving,
+                new_members,
+                config_id,
+            } => {
+                out.optional_string(joining.as_deref());
+                out.optional_string(leaving.as_deref());
+                out.optional_string(new_members.as_deref());
+                out.long(*config_id);
+            }
+            Self::CheckWatches { path, kind } | Self::RemoveWatches { path, kind } => {
+                out.string(path);
+                out.int(kind.map_or(9, |kind| kind as i32));
+            }
+            Self::Auth { scheme, auth } => {
+                out.int(0);
+                out.string(scheme);
+                out.buffer(*auth);
+            }
+            Self::Sasl { token } => out.buffer(Some(token)),
+            Self::SetWatches(watches) => watches.encode(self.op(), out),
+            Self::AddWatch { path, mode } => {
+                out.string(path);
+                out.int(match mode {
+                    Some(AddWatchMode::Persistent) => 0,
+                    Some(AddWatchMode::PersistentRecursive) => 1,
+                    None => 2,
+                });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec;
+
+    use super::*;
+    use crate::AclList;
+    use crate::client::MultiOp;
+
+    fn check(request: &Request<'_>) {
+        let mut bytes = Vec::new();
+        request.encode_frame(Xid(7), &mut bytes);
+        assert_eq!(
+            bytes.len() - 4,
+            usize::try_from(Reader::new(&bytes).int("len").unwrap()).unwrap()
+        );
+        let mut reader = Reader::new(&bytes[4..]);
+        let header = RequestHeader::decode(&mut reader).unwrap();
+        assert_eq!(header.xid, Xid(7));
+        let op = OpCode::from_i32(header.op).unwrap();
+        assert_eq!(&Request::decode(op, reader.rest()).unwrap(), request);
+    }
+
+    #[test]
+    fn every_request_can_be_decoded_again() {
+        let path = || "/a b".into();
+        for op in [
+            OpCode::Create,
+            OpCode::Create2,
+            OpCode::CreateContainer,
+            OpCode::CreateTtl,
+        ] {
+            check(&Request::Create(CreateRequest {
+                op,
+                path: path(),
+                data: Some(b"x"),
+                acl: RequestedAcl::List(AclList::OPEN),
+                flags: 5,
+                ttl_ms: if op == OpCode::CreateTtl { 77 } else { -1 },
+            }));
+        }
+        check(&Request::Delete {
+            path: path(),
+            version: -1,
+        });
+        for watch in [false, true] {
+            check(&Request::Exists { path: path(), watch });
+            check(&Request::GetData { path: path(), watch });
+            check(&Request::GetChildren { path: path(), watch });
+            check(&Request::GetChildren2 { path: path(), watch });
+        }
+        for data in [None, Some(&b""[..]), Some(&b"abc"[..])] {
+            check(&Request::SetData {
+                path: path(),
+                data,
+                version: 3,
+            });
+        }
+        check(&Request::GetAcl { path: path() });
+        check(&Request::GetAllChildrenNumber { path: path() });
+        for acl in [RequestedAcl::List(AclList::OPEN), RequestedAcl::Invalid] {
+            check(&Request::SetAcl {
+                path: path(),
+                acl,
+                version: 3,
+            });
+        }
+        check(&Request::Sync { path: Some(path()) });
+        check(&Request::GetEphemerals { prefix: None });
+        check(&Request::Ping);
+        check(&Request::CloseSession);
+        check(&Request::WhoAmI);
+        check(&Request::Multi(MultiRequest {
+            ops: vec![MultiOp::Delete {
+                path: path(),
+                version: 2,
+            }],
+        }));
+        check(&Request::MultiRead(MultiRequest {
+            ops: vec![MultiOp::GetData { path: path() }],
+        }));
+        check(&Request::Reconfig {
+            joining: Some("server.1".into()),
+            leaving: None,
+            new_members: None,
+            config_id: -1,
+        });
+        for kind in [
+            WatcherType::Children,
+            WatcherType::Data,
+            WatcherType::Any,
+            WatcherType::Persistent,
+            WatcherType::PersistentRecursive,
+        ] {
+            check(&Request::CheckWatches {
+                path: path(),
+                kind: Some(kind),
+            });
+            check(&Request::RemoveWatches {
+                path: path(),
+                kind: Some(kind),
+            });
+        }
+        check(&Request::Auth {
+            scheme: "digest".into(),
+            auth: Some(b"bob:pw"),
+        });
+        check(&Request::Sasl { token: b"t" });
+        for mode in [AddWatchMode::Persistent, AddWatchMode::PersistentRecursive] {
+            check(&Request::AddWatch {
+                path: path(),
+                mode: Some(mode),
+            });
+        }
+        let watches = SetWatches {
+            relative_zxid: Zxid(9),
+            data: vec![path()],
+            exist: vec![],
+            child: vec![path(), "/c".into()],
+            ..SetWatches::default()
+        };
+        check(&Request::SetWatches(watches.clone()));
+        check(&Request::SetWatches(SetWatches {
+            persistent_recursive: vec![path()],
+            ..watches
+        }));
     }
 }

@@ -3,7 +3,6 @@
 mod between;
 mod config;
 mod fixture;
-mod request_bytes;
 mod snapshot;
 mod txn;
 mod wire;

@@ -5,8 +5,6 @@
 //! background thread that keeps the session alive.
 
 mod channel;
-mod decode;
-mod encode;
 mod error;
 mod frame;
 mod protection;
@@ -21,8 +19,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType};
-use zebu_proto::jute::Reader;
+use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType, response};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, SessionId, Stat};
 
 pub(crate) use channel::{Channel, left, too_late};
@@ -128,7 +125,7 @@ impl Client {
     /// # Errors
     /// If no reply arrives, or the server rejected the request.
     pub(crate) fn wait_children(&self, ticket: Ticket) -> Result<Vec<String>, ClientError> {
-        Ok(decode::children(&self.wait(ticket)?)?.0)
+        Ok(response::children(&self.wait(ticket)?)?.0)
     }
 
     /// Sends a request that may change the tree. It is never retried, because the server may have executed it.
@@ -175,7 +172,7 @@ impl Client {
             flags: mode.flags(),
             ttl_ms,
         }))?;
-        Ok(Reader::new(&body).required_string("path")?.into_owned())
+        Ok(response::path(&body)?)
     }
 
     /// Deletes a node if its data version is `version`; −1 matches any version.
@@ -202,7 +199,7 @@ impl Client {
         let body = self
             .write(&Request::Multi(MultiRequest { ops }))
             .map_err(|error| (None, error))?;
-        match decode::deletes(&body).map_err(|error| (None, error.into()))? {
+        match response::deletes(&body).map_err(|error| (None, error.into()))? {
             None => Ok(()),
             Some((index, code)) => Err((Some(index), refusal(code))),
         }
@@ -216,7 +213,7 @@ impl Client {
     pub(crate) fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
         let path = path.into();
         match self.read(&Request::Exists { path, watch }) {
-            Ok(body) => Ok(Some(Stat::decode(&mut Reader::new(&body))?)),
+            Ok(body) => Ok(Some(response::stat(&body)?)),
             Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -228,7 +225,7 @@ impl Client {
     /// If the server rejects the request, or there is no connection.
     pub(crate) fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
         let path = path.into();
-        Ok(decode::data(&self.read(&Request::GetData { path, watch })?)?)
+        Ok(response::data(&self.read(&Request::GetData { path, watch })?)?)
     }
 
     /// Sets a node's data if its data version is `version`; −1 matches any version.
@@ -238,7 +235,7 @@ impl Client {
     pub(crate) fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, ClientError> {
         let path = path.into();
         let body = self.write(&Request::SetData { path, data, version })?;
-        Ok(Stat::decode(&mut Reader::new(&body))?)
+        Ok(response::stat(&body)?)
     }
 
     /// Returns a node's ACL and Stat.
@@ -247,7 +244,7 @@ impl Client {
     /// If the server rejects the request, or there is no connection.
     pub(crate) fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
         let path = path.into();
-        Ok(decode::acl(&self.read(&Request::GetAcl { path })?)?)
+        Ok(response::acl(&self.read(&Request::GetAcl { path })?)?)
     }
 
     /// Sets a node's ACL if its ACL version is `version`; −1 matches any version.
@@ -258,7 +255,7 @@ impl Client {
         let path = path.into();
         let acl = RequestedAcl::List(AclList::new(acl.to_vec()));
         let body = self.write(&Request::SetAcl { path, acl, version })?;
-        Ok(Stat::decode(&mut Reader::new(&body))?)
+        Ok(response::stat(&body)?)
     }
 
     /// Returns the unsorted names of a node's children, and the node's Stat.
@@ -267,7 +264,7 @@ impl Client {
     /// If the server rejects the request, or there is no connection.
     pub(crate) fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), ClientError> {
         let path = path.into();
-        Ok(decode::children(&self.read(&Request::GetChildren2 { path, watch })?)?)
+        Ok(response::children(&self.read(&Request::GetChildren2 { path, watch })?)?)
     }
 
     /// Returns the total number of nodes below a node.
@@ -277,7 +274,7 @@ impl Client {
     pub(crate) fn all_children_number(&self, path: &str) -> Result<i32, ClientError> {
         let path = path.into();
         let body = self.read(&Request::GetAllChildrenNumber { path })?;
-        Ok(Reader::new(&body).int("totalNumber")?)
+        Ok(response::all_children_number(&body)?)
     }
 
     /// Returns the paths of the session's ephemeral nodes that start with `prefix`.
@@ -287,7 +284,7 @@ impl Client {
     pub(crate) fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
         let prefix = Some(prefix.into());
         let body = self.read(&Request::GetEphemerals { prefix })?;
-        Ok(decode::strings(&mut Reader::new(&body), "ephemerals")?)
+        Ok(response::ephemerals(&body)?)
     }
 
     /// Waits until the server has caught up with the leader.
@@ -304,7 +301,7 @@ impl Client {
     /// # Errors
     /// If the server rejects the request, or there is no connection.
     pub(crate) fn identities(&self) -> Result<Vec<(String, String)>, ClientError> {
-        Ok(decode::identities(&self.read(&Request::WhoAmI)?)?)
+        Ok(response::identities(&self.read(&Request::WhoAmI)?)?)
     }
 
     /// Sends credentials to the server. If they are accepted, the client resends them whenever it reconnects.
@@ -371,7 +368,7 @@ impl Client {
             new_members: members.map(Into::into),
             config_id,
         })?;
-        Ok(decode::data(&body)?)
+        Ok(response::data(&body)?)
     }
 }
 

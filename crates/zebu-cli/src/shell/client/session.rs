@@ -23,7 +23,6 @@ use zebu_proto::session::{PASSWORD_BYTES, Password};
 use zebu_proto::{ErrorCode, SessionId, Xid, Zxid};
 
 use super::channel::{Channel, Sender};
-use super::encode::encode_frame;
 use super::error::{ClientError, Loss};
 use super::frame::FrameReader;
 use super::protection::Protection;
@@ -295,7 +294,7 @@ impl Session {
         };
         let mut frame = Vec::new();
         check_size(data_bytes(request), limit)?;
-        encode_frame(xid, request, &mut frame);
+        request.encode_frame(xid, &mut frame);
         check_size(frame.len() - 4, limit)?;
         let mut state = self.state.lock();
         if xid == XID_AUTH {
@@ -487,19 +486,16 @@ impl Session {
         let mut state = self.state.lock();
         for (scheme, auth) in &state.auths {
             let scheme = scheme.into();
-            encode_frame(
-                XID_AUTH,
-                &Request::Auth {
-                    scheme,
-                    auth: Some(auth),
-                },
-                &mut frames,
-            );
+            Request::Auth {
+                scheme,
+                auth: Some(auth),
+            }
+            .encode_frame(XID_AUTH, &mut frames);
         }
         state.pending_auth = state.auths.iter().map(|_| None).collect();
         let requests: Vec<SetWatches<'_>> = state.watches.to_requests(state.last_zxid);
         for request in requests {
-            encode_frame(XID_SET_WATCHES, &Request::SetWatches(request), &mut frames);
+            Request::SetWatches(request).encode_frame(XID_SET_WATCHES, &mut frames);
         }
         drop(state);
         stream.send(&frames).map_err(&io)?;
@@ -573,7 +569,7 @@ impl Session {
             && let Some(stream) = writer.as_mut()
         {
             let mut frame = Vec::new();
-            encode_frame(Xid::PING, &Request::Ping, &mut frame);
+            Request::Ping.encode_frame(Xid::PING, &mut frame);
             if stream.send(&frame).is_err() {
                 stream.close();
             }

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread::JoinHandle;
 
 use zebu_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, SetWatches};
-use zebu_proto::jute::{Write as _, begin_frame, end_frame};
+use zebu_proto::jute::{Reader, Write as _, begin_frame, end_frame};
 use zebu_proto::session::password;
 use zebu_proto::{Xid, Zxid};
 

@@ -24,7 +24,6 @@ use zebu_proto::{ErrorCode, OpCode, SessionId, Xid, Zxid};
 
 use self::reply::Body;
 use super::fixture::{Direction, Frame, Release, Run, Setup, each_release, hex};
-use super::request_bytes;
 
 /// The groups of frames in the standalone server's recording. For example, a frame labelled `create/ephemeral` is in
 /// the group `create`. Each group has one test.
@@ -128,19 +127,19 @@ impl<'a> Script<'a> {
     /// bytes.
     #[track_caller]
     fn request(&mut self, name: &str, xid: i32, expected: &Request<'_>) {
-        let op = request::op(expected);
+        let op = expected.op();
         let body = self.request_body(name, op.code(), xid);
         assert_eq!(&Request::decode(op, body).unwrap(), expected, "{name}");
-        assert_eq!(hex(&request_bytes::encode(op, expected)), hex(body), "{name}");
+        assert_eq!(hex(&expected.to_vec()), hex(body), "{name}");
     }
 
     /// Checks a request that decodes to `expected` but is encoded in an unusual way.
     #[track_caller]
     fn odd_request(&mut self, name: &str, xid: i32, expected: &Request<'_>) {
-        let op = request::op(expected);
+        let op = expected.op();
         let body = self.request_body(name, op.code(), xid);
         assert_eq!(&Request::decode(op, body).unwrap(), expected, "{name}");
-        assert_ne!(hex(&request_bytes::encode(op, expected)), hex(body), "{name}");
+        assert_ne!(hex(&expected.to_vec()), hex(body), "{name}");
     }
 
     /// Checks that decoding the request fails at `field` with this kind of error.

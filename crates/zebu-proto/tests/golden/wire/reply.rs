@@ -1,6 +1,6 @@
 //! Reply records.
 
-use zebu_proto::client::MultiHeader;
+use zebu_proto::client::{MultiHeader, response};
 use zebu_proto::jute::{Reader, Write};
 use zebu_proto::{AclList, ErrorCode, OpCode, Stat};
 
@@ -47,6 +47,29 @@ impl Body<'_> {
         let mut again = Vec::new();
         self.encode(&mut again);
         assert_eq!(hex(&again), hex(bytes));
+        self.check_response(bytes);
+    }
+
+    /// Checks the decoder that clients use for this kind of record, if there is one.
+    #[track_caller]
+    fn check_response(&self, bytes: &[u8]) {
+        match self {
+            Self::Path(Some(path)) | Self::Created(path, _) => assert_eq!(response::path(bytes).unwrap(), *path),
+            Self::Stat(stat) => assert_eq!(response::stat(bytes), Ok(*stat)),
+            Self::Data(data, stat) => assert_eq!(response::data(bytes), Ok((data.map(<[u8]>::to_vec), *stat))),
+            Self::Acl(acl, stat) => assert_eq!(response::acl(bytes), Ok((acl.to_vec(), *stat))),
+            Self::Names(names) => assert_eq!(response::ephemerals(bytes).unwrap(), *names),
+            Self::NamesAndStat(names, stat) => {
+                let names = names.iter().map(ToString::to_string).collect();
+                assert_eq!(response::children(bytes), Ok((names, *stat)));
+            }
+            Self::Int(number) => assert_eq!(response::all_children_number(bytes), Ok(*number)),
+            Self::Clients(clients) => {
+                let clients = clients.iter().map(|&(scheme, user)| (scheme.into(), user.into()));
+                assert_eq!(response::identities(bytes), Ok(clients.collect()));
+            }
+            Self::Nothing | Self::Path(None) | Self::Token(_) | Self::Results(_) | Self::Failed(_) => {}
+        }
     }
 
     #[track_caller]

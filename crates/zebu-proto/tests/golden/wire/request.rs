@@ -3,7 +3,7 @@
 use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType};
 use zebu_proto::{AclList, OpCode, RequestedAcl};
 
-use super::{path, paths};
+use super::path;
 
 /// Builds a create request with the open ACL and no TTL.
 pub(super) fn create<'a>(op: OpCode, node: &'a str, data: Option<&'a [u8]>, flags: i32) -> Request<'a> {
@@ -157,38 +157,4 @@ pub(super) fn get_data_element(node: &str) -> MultiOp<'_> {
 
 pub(super) fn get_children_element(node: &str) -> MultiOp<'_> {
     MultiOp::GetChildren { path: path(node) }
-}
-
-/// Returns the opcode for the request's header.
-pub(super) fn op(request: &Request<'_>) -> OpCode {
-    match request {
-        Request::Create(create) => create.op,
-        Request::Delete { .. } => OpCode::Delete,
-        Request::Exists { .. } => OpCode::Exists,
-        Request::GetData { .. } => OpCode::GetData,
-        Request::SetData { .. } => OpCode::SetData,
-        Request::GetAcl { .. } => OpCode::GetAcl,
-        Request::SetAcl { .. } => OpCode::SetAcl,
-        Request::GetChildren { .. } => OpCode::GetChildren,
-        Request::GetChildren2 { .. } => OpCode::GetChildren2,
-        Request::GetAllChildrenNumber { .. } => OpCode::GetAllChildrenNumber,
-        Request::Sync { .. } => OpCode::Sync,
-        Request::Ping => OpCode::Ping,
-        Request::CloseSession => OpCode::CloseSession,
-        Request::Multi(_) => OpCode::Multi,
-        Request::MultiRead(_) => OpCode::MultiRead,
-        Request::Reconfig { .. } => OpCode::Reconfig,
-        Request::CheckWatches { .. } => OpCode::CheckWatches,
-        Request::RemoveWatches { .. } => OpCode::RemoveWatches,
-        Request::Auth { .. } => OpCode::Auth,
-        Request::Sasl { .. } => OpCode::Sasl,
-        // Clients send `SetWatches2` instead of `SetWatches` only if they have persistent watches.
-        Request::SetWatches(set) if set.persistent == paths(&[]) && set.persistent_recursive == paths(&[]) => {
-            OpCode::SetWatches
-        }
-        Request::SetWatches(_) => OpCode::SetWatches2,
-        Request::AddWatch { .. } => OpCode::AddWatch,
-        Request::GetEphemerals { .. } => OpCode::GetEphemerals,
-        Request::WhoAmI => OpCode::WhoAmI,
-    }
 }

@@ -5,7 +5,7 @@ use zebu_proto::jute::Reader;
 use zebu_sasl::{ClientStep, SaslError};
 
 use super::super::protection::Login;
-use super::{AttemptError, Connection, Loss, Server, Session, encode_frame};
+use super::{AttemptError, Connection, Loss, Server, Session};
 
 impl Session {
     /// Authenticates the client to the server.
@@ -30,7 +30,7 @@ impl Session {
             };
             let xid = self.state.lock().next_xid();
             let mut frame = Vec::new();
-            encode_frame(xid, &Request::Sasl { token: &token }, &mut frame);
+            Request::Sasl { token: &token }.encode_frame(xid, &mut frame);
             connection.stream.send(&frame).map_err(io)?;
             let reply = connection.frame(io)?;
             let mut reader = Reader::new(&reply);

@@ -1,43 +1,61 @@
-//! Decodes replies.
+//! Decodes the record that follows the [`ReplyHeader`](super::ReplyHeader) of a successful reply.
+//!
+//! A reply does not name its operation, so the client chooses the function by the request that it sent. Each function
+//! ignores bytes after the record, and fails if the record ends early, a length is out of range, or a string is null.
+//!
+//! Source: the `*Response` records in `org.apache.zookeeper.proto`.
 
-use zebu_proto::client::MultiHeader;
-use zebu_proto::jute::{DecodeError, DecodeErrorKind, Reader};
-use zebu_proto::{Acl, AclList, Stat};
+use alloc::string::String;
+use alloc::vec::Vec;
 
-/// Reads a vector of strings. A null vector is treated as empty.
-pub(crate) fn strings(reader: &mut Reader<'_>, field: &'static str) -> Result<Vec<String>, DecodeError> {
-    let count = reader.count(field)?.unwrap_or(0);
-    let mut strings = Vec::with_capacity(reader.capacity(count, 4));
-    for _ in 0..count {
-        strings.push(reader.required_string(field)?.into_owned());
-    }
-    Ok(strings)
+use super::MultiHeader;
+use crate::jute::{DecodeError, DecodeErrorKind, Reader};
+use crate::{Acl, AclList, Stat};
+
+/// Decodes the path of a created node.
+pub fn path(body: &[u8]) -> Result<String, DecodeError> {
+    Ok(Reader::new(body).required_string("path")?.into_owned())
+}
+
+/// Decodes a node's Stat, from the reply to exists, setData or setACL.
+pub fn stat(body: &[u8]) -> Result<Stat, DecodeError> {
+    Stat::decode(&mut Reader::new(body))
 }
 
 /// Decodes a node's data and Stat. The data is `None` if it is null.
-pub(crate) fn data(body: &[u8]) -> Result<(Option<Vec<u8>>, Stat), DecodeError> {
+pub fn data(body: &[u8]) -> Result<(Option<Vec<u8>>, Stat), DecodeError> {
     let mut reader = Reader::new(body);
     let data = reader.buffer("data")?.map(<[u8]>::to_vec);
     Ok((data, Stat::decode(&mut reader)?))
 }
 
 /// Decodes a node's ACL and Stat.
-pub(crate) fn acl(body: &[u8]) -> Result<(Vec<Acl>, Stat), DecodeError> {
+pub fn acl(body: &[u8]) -> Result<(Vec<Acl>, Stat), DecodeError> {
     let mut reader = Reader::new(body);
     let acl = AclList::decode(&mut reader)?.map_or_else(Vec::new, |list| list.to_vec());
     Ok((acl, Stat::decode(&mut reader)?))
 }
 
 /// Decodes the names of a node's children, and the node's Stat.
-pub(crate) fn children(body: &[u8]) -> Result<(Vec<String>, Stat), DecodeError> {
+pub fn children(body: &[u8]) -> Result<(Vec<String>, Stat), DecodeError> {
     let mut reader = Reader::new(body);
     let children = strings(&mut reader, "children")?;
     Ok((children, Stat::decode(&mut reader)?))
 }
 
+/// Decodes the total number of nodes below a node.
+pub fn all_children_number(body: &[u8]) -> Result<i32, DecodeError> {
+    Reader::new(body).int("totalNumber")
+}
+
+/// Decodes the paths of a session's ephemeral nodes.
+pub fn ephemerals(body: &[u8]) -> Result<Vec<String>, DecodeError> {
+    strings(&mut Reader::new(body), "ephemerals")
+}
+
 /// Decodes the list of identities that a connection has authenticated as. Each consists of an authentication scheme and
 /// a user name.
-pub(crate) fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeError> {
+pub fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeError> {
     let mut reader = Reader::new(body);
     let count = reader.count("clientInfo")?.unwrap_or(0);
     let mut identities = Vec::with_capacity(reader.capacity(count, 8));
@@ -54,7 +72,7 @@ pub(crate) fn identities(body: &[u8]) -> Result<Vec<(String, String)>, DecodeErr
 ///
 /// The failed delete is the first one with a nonzero code: the server reports 0 for the deletes before it, and
 /// `RuntimeInconsistency` for those after it.
-pub(crate) fn deletes(body: &[u8]) -> Result<Option<(usize, i32)>, DecodeError> {
+pub fn deletes(body: &[u8]) -> Result<Option<(usize, i32)>, DecodeError> {
     let mut reader = Reader::new(body);
     let mut failed = None;
     for index in 0.. {
@@ -76,11 +94,20 @@ pub(crate) fn deletes(body: &[u8]) -> Result<Option<(usize, i32)>, DecodeError> 
     Ok(failed)
 }
 
+/// Reads a vector of strings. A null vector is treated as empty.
+fn strings(reader: &mut Reader<'_>, field: &'static str) -> Result<Vec<String>, DecodeError> {
+    let count = reader.count(field)?.unwrap_or(0);
+    let mut strings = Vec::with_capacity(reader.capacity(count, 4));
+    for _ in 0..count {
+        strings.push(reader.required_string(field)?.into_owned());
+    }
+    Ok(strings)
+}
+
 #[cfg(test)]
 mod tests {
-    use zebu_proto::jute::Write;
-
     use super::*;
+    use crate::jute::Write;
 
     fn results(elements: &[(i32, i32)]) -> Vec<u8> {
         let mut bytes = Vec::new();
