@@ -11,6 +11,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+use crate::procfs::own_tid;
+
 /// Timeout for locking the thread list when building an activity report. The lock is rarely contended, because each
 /// monitored thread takes it only once, to register itself.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(100);
@@ -126,12 +128,6 @@ impl Slot {
             for_ms: (known != Activity::Idle).then(|| now_ms.saturating_sub(work >> 8)),
         }
     }
-}
-
-/// Returns the calling thread's kernel id. `/proc/thread-self` is a link to `<process>/task/<thread>`.
-fn own_tid() -> Option<u32> {
-    let path = std::fs::read_link("/proc/thread-self").ok()?;
-    path.file_name()?.to_str()?.parse().ok()
 }
 
 fn now_ms() -> u64 {

@@ -1,7 +1,5 @@
 //! Finds the memory limit of this process, and keeps track of how much of it is used. [`MemoryShares`] decides.
 
-use std::fs;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
@@ -9,6 +7,7 @@ use rlimit::Resource;
 use zebu_node::{MemoryShares, MemoryUse};
 
 use crate::config::Config;
+use crate::procfs::{anonymous_bytes, control_group_bytes};
 
 /// Part of `ulimit -d` that is set aside for the stacks of threads, which count in full even if they are not used.
 const STACKS_BYTES: u64 = 32 << 20;
@@ -104,7 +103,7 @@ impl MemoryLimit {
 
     /// Measures the process. Returns whether it must not take more memory for anything that can wait.
     pub(crate) fn is_critical(&self) -> bool {
-        let Some(process) = self.limit.and_then(|_| process_bytes()) else {
+        let Some(process) = self.limit.and_then(|_| anonymous_bytes()) else {
             return false;
         };
         self.update(|used| used.process = process);
@@ -153,76 +152,4 @@ fn find(configured: Option<u64>) -> Option<Limit> {
         soft(Resource::AS).map(|bytes| limit(bytes, bytes / 4, "ulimit -v")),
     ];
     limits.into_iter().flatten().min_by_key(|limit| limit.usable)
-}
-
-/// Returns the lowest memory limit among the control groups of this process.
-pub(crate) fn control_group_bytes() -> Option<u64> {
-    lowest_limit(
-        &fs::read_to_string("/proc/self/cgroup").ok()?,
-        Path::new("/sys/fs/cgroup"),
-    )
-}
-
-fn lowest_limit(groups: &str, root: &Path) -> Option<u64> {
-    /// cgroup v1 reports a number near 2^63 for a group without a limit.
-    const UNLIMITED_MIN: u64 = 1 << 62;
-    let lowest_of = |line: &str| {
-        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
-        // cgroup v2 has a single hierarchy, whose name is empty.
-        let file = match controllers {
-            "" => "memory.max",
-            _ if controllers.split(',').any(|name| name == "memory") => "memory.limit_in_bytes",
-            _ => return None,
-        };
-        // The limits of the ancestors apply too. Inside a container, the process's own group may be mounted as the root.
-        let files = Path::new(group)
-            .ancestors()
-            .map(|group| root.join(controllers).join(group).join(file));
-        files
-            .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok())
-            .min()
-    };
-    groups
-        .lines()
-        .filter_map(lowest_of)
-        .min()
-        .filter(|bytes| *bytes < UNLIMITED_MIN)
-}
-
-/// Returns the resident memory of this process without mapped files, which the kernel can take back.
-fn process_bytes() -> Option<u64> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
-    let kib: u64 = status
-        .split_once("\nRssAnon:")?
-        .1
-        .split_whitespace()
-        .next()?
-        .parse()
-        .ok()?;
-    Some(kib << 10)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lowest_limit_of_a_control_group_and_its_ancestors_counts() {
-        let root = tempfile::tempdir().unwrap();
-        for (file, text) in [
-            ("pod/memory.max", "1000\n"),
-            ("pod/server/memory.max", "max\n"),
-            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
-            ("memory/old/memory.limit_in_bytes", "2000\n"),
-        ] {
-            let file = root.path().join(file);
-            fs::create_dir_all(file.parent().unwrap()).unwrap();
-            fs::write(file, text).unwrap();
-        }
-        let limit = |groups| lowest_limit(groups, root.path());
-        assert_eq!(limit("0::/pod/server\n"), Some(1000));
-        assert_eq!(limit("5:cpu:/pod\n4:memory:/old/hidden\n0::/\n"), Some(2000));
-        assert_eq!(limit("4:memory:/\n0::/\n"), None);
-        assert_eq!(lowest_limit("0::/\n", &root.path().join("pod")), Some(1000));
-    }
 }

@@ -7,9 +7,11 @@ use std::thread::JoinHandle;
 
 use zebu_store::{StoreError, UnsyncedDirs};
 
+use crate::alone::Alone;
 use crate::events::ServerNode;
+use crate::host::ServerHost;
 use crate::log_thread::Log;
-use crate::node_thread::{self, Alone, ServerHost};
+use crate::node_thread;
 use crate::restore;
 use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};

@@ -14,24 +14,11 @@ use parking_lot::{Mutex, RwLock};
 use zebu_proto::Sid;
 
 use crate::activity::{self, Activity, Busy};
+use crate::procfs::{Task, tasks};
 use crate::shared::{ServerRole, Shared};
 
 /// How long the report waits for a lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
-/// Unit of the CPU times in `/proc`, in milliseconds. `USER_HZ` is 100 on all Linux platforms that Rust supports.
-const TICK_MS: u64 = 10;
-
-/// One of this process's threads, as described by `/proc`.
-#[derive(Debug, PartialEq, Eq)]
-struct Task {
-    tid: u32,
-    /// The thread's name, which the kernel truncates to 15 characters.
-    name: String,
-    state: &'static str,
-    cpu_ms: u64,
-    /// The kernel function in which the thread is waiting.
-    waits_in: Option<String>,
-}
 
 /// Logs what each thread of this process is doing or waiting for, at level `info`, with the target
 /// `zebu_server::report`.
@@ -68,47 +55,6 @@ fn log_thread(task: Option<&Task>, known: Option<&Busy>) {
         tid = task.map(|task| task.tid),
         "thread"
     );
-}
-
-/// Returns the threads of this process, or an empty list on systems without `/proc`.
-fn tasks() -> Vec<Task> {
-    let Ok(entries) = std::fs::read_dir("/proc/self/task") else {
-        return Vec::new();
-    };
-    let read = |path: &std::path::Path, file| std::fs::read_to_string(path.join(file)).ok();
-    let mut tasks: Vec<Task> = entries
-        .flatten()
-        .filter_map(|entry| {
-            // If a thread exits while its files are being read, leave it out of the report.
-            let path = entry.path();
-            let mut task = parse_stat(&read(&path, "stat")?)?;
-            task.waits_in = read(&path, "wchan").filter(|function| function != "0" && !function.is_empty());
-            Some(task)
-        })
-        .collect();
-    tasks.sort_by_key(|task| task.tid);
-    tasks
-}
-
-/// Parses a thread's `stat` file. The name is in parentheses and may contain any character. Source: proc_pid_stat(5).
-fn parse_stat(stat: &str) -> Option<Task> {
-    let (head, rest) = stat.rsplit_once(')')?;
-    let (tid, name) = head.split_once('(')?;
-    let fields: Vec<&str> = rest.split_whitespace().collect();
-    let ticks = |at: usize| fields.get(at)?.parse::<u64>().ok();
-    Some(Task {
-        tid: tid.trim().parse().ok()?,
-        name: name.to_owned(),
-        state: match *fields.first()? {
-            "R" => "running",
-            "S" => "sleeping",
-            "D" => "waiting for a device",
-            "T" | "t" => "stopped",
-            _ => "ending",
-        },
-        cpu_ms: (ticks(11)? + ticks(12)?) * TICK_MS,
-        waits_in: None,
-    })
 }
 
 /// Logs the state of a server.
@@ -228,23 +174,6 @@ mod tests {
     use crate::captured_log::CapturedLog;
     use crate::events::NodeEvent;
     use crate::{Config, Server};
-
-    #[test]
-    fn thread_state_is_parsed_for_any_thread_name() {
-        let rest = "D 1 1 1 0 -1 4194304 100 0 0 0 123 45 0 0 20 0 1 0 14745 3133440 379";
-        let task = parse_stat(&format!("812 (a) b (c) {rest}")).unwrap();
-        let expected = Task {
-            tid: 812,
-            name: "a) b (c".into(),
-            state: "waiting for a device",
-            cpu_ms: 1680,
-            waits_in: None,
-        };
-        assert_eq!(task, expected);
-        for damaged in ["", "812", "812 (a)", "812 (a) R 1 2", "x (a) R"] {
-            assert_eq!(parse_stat(damaged), None, "{damaged}");
-        }
-    }
 
     fn report(server: &Server) -> String {
         let log = CapturedLog::default();

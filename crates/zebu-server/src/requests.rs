@@ -5,19 +5,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
-use zebu_node::{After, Answered, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
+use zebu_node::{After, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
 use zebu_proto::client::{LostWatchesPosition, RequestBatch, RequestFrame};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
+use self::tally::Tally;
 use crate::conn::ConnHandle;
 use crate::events::NodeEvent;
 use crate::gate;
 use crate::outbox::Queue;
 use crate::shared::Shared;
-use crate::stats::{Collected, Reading, Replies};
 use crate::words::Word;
 
 mod authentication;
+mod tally;
 mod throttled;
 
 /// Maximum number of requests that a connection answers before it releases its read lock on the tree. The limit keeps
@@ -336,12 +337,8 @@ impl Turn<'_> {
         };
         let limits = &self.shared.limits;
         let mut used = 0;
-        let mut answers = 0;
         let mut copied_total = 0;
-        let mut sent_events = WatchesResumed::default();
-        let mut replies = Replies::new();
-        let mut sizes = Collected::default();
-        let mut last = None;
+        let mut tally = Tally::new(&self.shared.stats);
         let mut flow = Flow::Read;
         let mut yields = false;
         let mut is_unfinished = false;
@@ -362,7 +359,7 @@ impl Turn<'_> {
                     let position = &mut self.state.next_watch;
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
-                        sent_events.add(resumed);
+                        tally.add_events(resumed);
                         is_unfinished = true;
                         break;
                     }
@@ -398,13 +395,10 @@ impl Turn<'_> {
                 break;
             }
             used += frame.whole.len();
-            answers += 1;
             copied_total += copied;
-            sent_events.add(resumed);
+            tally.add_events(resumed);
             let reply_bytes = queue.rope.len().saturating_sub(before + resumed.event_bytes);
-            replies.add(&self.shared.stats, frame.op, reply_bytes);
-            sizes.add_read(&self.shared.stats.reads, frame.op, body, reply_bytes);
-            last = Some((frame.op, frame.xid));
+            tally.add_reply(&frame, reply_bytes);
             if after == After::Close {
                 flow = Flow::Wait;
                 break;
@@ -415,7 +409,7 @@ impl Turn<'_> {
             }
             match self.next(&bytes[used..]) {
                 Some(next)
-                    if answers < READS_PER_LOCK
+                    if tally.answers() < READS_PER_LOCK
                         && copied_total < BYTES_PER_LOCK
                         && !self.needs_node(next.op)
                         && !proves_identity(next.op)
@@ -428,40 +422,11 @@ impl Turn<'_> {
             }
         }
         self.conn.outbox.count(&mut held.queue, limits);
-        let sent = (answers + sent_events.events) as u64;
-        held.queue.stats.sent += sent;
         let zxid = held.replica.tree().last_zxid();
-        if let Some((op, xid)) = last {
-            let answered = Answered {
-                op,
-                is_refused: false,
-                xid,
-                zxid,
-                received: self.now,
-                taken: self.now,
-                bytes: 0,
-            };
-            held.queue.stats.received += answers as u64;
-            held.queue
-                .stats
-                .answered(&answered, &Reading::of(0, answers as u64), 0, self.now);
-        }
+        tally.report_to_connection(&mut held.queue, zxid, self.now);
         drop(held);
-        if sent > 0 {
-            self.shared.stats.sent.add(sent);
-        }
-        if sent_events.events > 0 {
-            let length_prefixes = 4 * sent_events.events;
-            let bytes = sent_events.event_bytes - length_prefixes;
-            self.shared.stats.event_bytes.add(bytes as u64);
-        }
-        if answers > 0 {
-            let stats = &self.shared.stats;
-            stats.read_latency.add(0, answers as u64);
-            replies.report(stats);
-            sizes.report(&stats.reads);
-        }
-        self.received += answers as u64;
+        tally.report_to_server();
+        self.received += tally.answers() as u64;
         if flow == Flow::Wait {
             self.conn.close(Close::AfterOutput);
         }

@@ -1,6 +1,6 @@
 //! A server in an ensemble: the election port, the quorum port, and the member that uses them.
 //!
-//! [`zebu_member::Member`] runs on the node thread and makes all decisions. [`driver`] passes events to it and
+//! [`zebu_member::Member`] runs on the node thread and makes all decisions. [`driver`] passes events to it, [`outside`]
 //! carries out its decisions, and [`journal`] logs and counts events. [`start()`] creates all of them.
 //!
 //! Sockets belong to tasks. [`election_port`] and [`quorum_port`] share a runtime, and [`leader_connection`] has its
@@ -21,6 +21,7 @@ mod listening;
 mod log_feed;
 mod membership;
 mod oracle;
+mod outside;
 mod protection;
 #[cfg(test)]
 mod protection_tests;

@@ -12,17 +12,18 @@ use zebu_store::{Recovered, Store, StoreError};
 use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
 
 use super::background::BackgroundRuntime;
-use super::driver::{EnsembleDriver, Links, ServerOutside};
+use super::driver::EnsembleDriver;
 use super::election_port::{ElectionPort, ElectionPortConfig};
 use super::journal::Journal;
 use super::membership::{ClientPort, election_addresses};
 use super::oracle;
+use super::outside::{Links, ServerOutside};
 use super::protection::Protection;
 use crate::activity::{self, Activity};
 use crate::config::{Config, Listen, dynamic_files};
 use crate::events::{NodeEvent, ServerNode};
+use crate::host::ServerHost;
 use crate::links::events::PeerEvent;
-use crate::node_thread::ServerHost;
 use crate::random::{Random, random_seed};
 use crate::shared::Shared;
 use crate::start_error::StartError;
@@ -68,7 +69,7 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         dynamic_files::begin(file, config)?;
     }
     let memory = shared.memory.shares;
-    let recent = super::driver::within(memory, data.recent);
+    let recent = super::outside::within(memory, data.recent);
     let peer = peer(config, OwnData { recent, ..data });
     let sid = config.server_id.unwrap_or_default();
     let membership = &config.ensemble.membership;

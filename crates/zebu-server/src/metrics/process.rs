@@ -1,85 +1,8 @@
-//! Process statistics from the operating system. Each is `None` on systems without `/proc`.
-
-use std::fs;
-use std::str::FromStr;
+//! The metrics of the process. They are left out on systems without `/proc`.
 
 use super::page::{Kind, Page};
-use crate::memory_limit::control_group_bytes;
-
-/// Clock ticks per second, the unit of the times in `/proc`. Linux uses this value on every architecture.
-const TICKS_PER_SECOND: f64 = 100.0;
-
-/// Returns the number of open files.
-pub(super) fn open_files() -> Option<u64> {
-    // Do not count the file descriptor that is open only for reading this directory.
-    let count = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
-    Some(count as u64)
-}
-
-/// Returns the maximum number of open files.
-pub(super) fn open_files_max() -> Option<u64> {
-    let limits = fs::read_to_string("/proc/self/limits").ok()?;
-    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
-    line.split_whitespace().next()?.parse().ok()
-}
-
-/// This process's memory and time usage.
-#[derive(Default)]
-pub(super) struct Process {
-    resident_bytes: Option<u64>,
-    virtual_bytes: Option<u64>,
-    /// Memory available to this process: its cgroup limit, or the machine's total memory.
-    memory_bytes_max: Option<u64>,
-    threads: Option<u64>,
-    cpu_seconds: Option<f64>,
-    started_seconds: Option<f64>,
-}
-
-impl Process {
-    pub(super) fn read() -> Self {
-        let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
-        let status = read("/proc/self/status");
-        let stat = read("/proc/self/stat");
-        // The process name is in parentheses and may contain any character, so read the fields after the last
-        // parenthesis.
-        let fields: Vec<f64> = stat
-            .rsplit_once(')')
-            .map_or("", |(_, rest)| rest)
-            .split_whitespace()
-            .map(|field| field.parse().unwrap_or(0.0))
-            .collect();
-        let booted: Option<f64> = number(&read("/proc/stat"), "btime ");
-        Self {
-            resident_bytes: kilobytes(&status, "VmRSS:"),
-            virtual_bytes: kilobytes(&status, "VmSize:"),
-            memory_bytes_max: memory_max(),
-            threads: number(&status, "Threads:"),
-            cpu_seconds: fields
-                .get(11)
-                .zip(fields.get(12))
-                .map(|(user, system)| (user + system) / TICKS_PER_SECOND),
-            started_seconds: booted
-                .zip(fields.get(19))
-                .map(|(booted, ticks)| booted + ticks / TICKS_PER_SECOND),
-        }
-    }
-}
-
-/// Finds the line that begins with `key`, and returns the number after `key`.
-fn number<N: FromStr>(lines: &str, key: &str) -> Option<N> {
-    let rest = lines.lines().find_map(|line| line.strip_prefix(key))?;
-    rest.split_whitespace().next()?.parse().ok()
-}
-
-fn kilobytes(lines: &str, key: &str) -> Option<u64> {
-    number(lines, key).map(|kilobytes: u64| kilobytes * 1024)
-}
-
-/// Returns the memory available to this process: its lowest cgroup limit, or the machine's total memory.
-fn memory_max() -> Option<u64> {
-    let machine = kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")?;
-    Some(control_group_bytes().map_or(machine, |limit| limit.min(machine)))
-}
+pub(super) use crate::procfs::Process;
+use crate::procfs::{open_files, open_files_max};
 
 /// Adds the process metrics to the Prometheus page. Memory usage is also reported under the JVM heap metric names, so
 /// that alert rules written for Java ZooKeeper keep working.

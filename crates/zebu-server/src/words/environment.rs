@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use crate::account;
 use crate::java_text::version;
+use crate::procfs;
 
 const NOTHING: &str = "<NA>";
 
@@ -61,24 +62,16 @@ struct Memory {
 
 impl Memory {
     fn read() -> Self {
-        let machine = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-        let process = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         Self {
-            free: megabytes(&machine, "MemAvailable:"),
-            max: megabytes(&machine, "MemTotal:"),
-            total: megabytes(&process, "VmRSS:"),
+            free: megabytes(procfs::available_bytes()),
+            max: megabytes(procfs::machine_bytes()),
+            total: megabytes(procfs::resident_bytes()),
         }
     }
 }
 
-/// Finds the line that starts with `key`, and returns its value in megabytes. For example, `MemTotal: 2048 kB` gives
-/// `2MB`.
-fn megabytes(lines: &str, key: &str) -> String {
-    let kilobytes = lines
-        .lines()
-        .find_map(|line| line.strip_prefix(key))
-        .and_then(|rest| rest.trim().trim_end_matches("kB").trim().parse::<u64>().ok());
-    kilobytes.map_or_else(|| NOTHING.into(), |kilobytes| format!("{}MB", kilobytes / 1024))
+fn megabytes(bytes: Option<u64>) -> String {
+    bytes.map_or_else(|| NOTHING.into(), |bytes| format!("{}MB", bytes >> 20))
 }
 
 /// Returns this machine's host name.
@@ -87,8 +80,7 @@ pub(crate) fn host_name() -> String {
 }
 
 fn kernel(name: &str) -> String {
-    std::fs::read_to_string(format!("/proc/sys/kernel/{name}"))
-        .map_or_else(|_| NOTHING.into(), |text| text.trim().to_owned())
+    procfs::kernel(name).unwrap_or_else(|| NOTHING.into())
 }
 
 fn os_name() -> &'static str {
@@ -113,8 +105,7 @@ mod tests {
 
     #[test]
     fn memory_is_reported_in_megabytes() {
-        let lines = "MemTotal:       24608404 kB\nMemFree:        19885620 kB\n";
-        assert_eq!(megabytes(lines, "MemTotal:"), "24031MB");
-        assert_eq!(megabytes(lines, "MemAvailable:"), NOTHING);
+        assert_eq!(megabytes(Some(24_608_404 << 10)), "24031MB");
+        assert_eq!(megabytes(None), NOTHING);
     }
 }

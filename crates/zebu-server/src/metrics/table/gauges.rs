@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use super::Servers::{All, Leader, Masters, Members};
 use super::Unit::{Bytes, Count, Ms, Share};
 use super::{Metric, Number, Source, gauge, row};
-use crate::metrics::process;
 use crate::metrics::quotas::Quota;
 use crate::metrics::view::View;
+use crate::procfs;
 
 pub(super) static ROWS: &[Metric] = &[
     gauge("ephemerals_count", Count, All, "Ephemeral nodes", |view| {
@@ -150,7 +150,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         All,
         "Maximum number of open files of this process",
-        |_| process::open_files_max().map(Number::from),
+        |_| procfs::open_files_max().map(Number::from),
     ),
     gauge(
         "approximate_data_size",
@@ -164,7 +164,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         All,
         "Open files of this process, connections included",
-        |_| process::open_files().map(Number::from),
+        |_| procfs::open_files().map(Number::from),
     ),
     gauge(
         "last_proposal_size",

@@ -1,0 +1,255 @@
+//! Gives the node access to the clients, the tree and the transaction log.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use zebu_node::{Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Room, Stopped, WatchTable};
+use zebu_proto::Millis;
+use zebu_tree::Tree;
+
+use crate::conn::ConnHandle;
+use crate::leftovers;
+use crate::log_thread::{FlushTime, Log};
+use crate::node_times::NodeTimes;
+use crate::replies::Replies;
+use crate::restore::{RestoreNotice, RestoreSteps};
+use crate::shared::Shared;
+use crate::snapshots::{self, Snapshots};
+
+/// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, the mismatch
+/// is detected again after every transaction, which would otherwise flood the log.
+const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
+
+/// The interface through which the request-processing `Node` reaches the rest of the server: the clients, the tree and
+/// the transaction log.
+pub(crate) struct ServerHost {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) log: Log,
+    pub(crate) snapshots: Snapshots,
+    pub(crate) replies: Replies,
+    pub(crate) times: NodeTimes,
+    pub(crate) restore_steps: RestoreSteps,
+    pub(super) restore_notice: RestoreNotice,
+    /// Whether the node thread leaves all log writes to the log thread. This is set in an ensemble: the other servers
+    /// can form a quorum without this server's log, so blocking on the local disk would needlessly delay commits.
+    log_is_elsewhere: bool,
+    /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
+    disk_time: Duration,
+    /// How long the node thread has waited for the disk since the last check for expired sessions, in milliseconds.
+    pub(super) disk_wait_ms: u64,
+    /// Number of transactions applied since the server started.
+    pub(crate) applied_count: u64,
+    /// Further divergences from the leader's tree are not logged until this time.
+    next_divergence_log: Millis,
+}
+
+impl ServerHost {
+    pub(crate) fn new(shared: Arc<Shared>, log: Log, snapshots: Snapshots) -> Self {
+        warn_of_odd_nodes(shared.replica.read().tree());
+        shared
+            .disk_room
+            .set_tree_bytes(snapshots::tree_bytes(shared.replica.read().tree()));
+        Self {
+            replies: Replies::new(&shared),
+            times: NodeTimes::new(shared.clock.now()),
+            restore_steps: RestoreSteps::default(),
+            restore_notice: RestoreNotice::default(),
+            log_is_elsewhere: shared.config.is_distributed(),
+            shared,
+            log,
+            snapshots,
+            disk_time: Duration::ZERO,
+            disk_wait_ms: 0,
+            applied_count: 0,
+            next_divergence_log: Millis(0),
+        }
+    }
+
+    /// Returns how long the node thread has waited for the disk since the last call.
+    pub(crate) const fn take_disk_time(&mut self) -> Duration {
+        std::mem::replace(&mut self.disk_time, Duration::ZERO)
+    }
+
+    /// Begins a snapshot if one is due or requested. Call this only if `Driver::may_snapshot` returns `true`.
+    pub(crate) fn take_snapshot(&mut self) {
+        let (count, log_bytes) = (self.applied_count, self.log.bytes());
+        let request = self.shared.snapshot_requests.take();
+        let disks = self.shared.disk_room.state();
+        let is_due = || {
+            self.snapshots.is_due(count, log_bytes, &disks) || self.wants_renewal() && self.snapshots.has_news(count)
+        };
+        if request.is_none() && !is_due() {
+            return;
+        }
+        if !disks.takes_snapshot() {
+            return self.snapshots.wait_for_room(disks.snapshot_bytes, request);
+        }
+        let is_begun = {
+            let mut replica = self.shared.replica.write();
+            let generation = self.shared.replica.tree_generation();
+            self.snapshots
+                .begin(replica.tree_mut(), generation, [count, log_bytes], request)
+        };
+        if !is_begun {
+            tracing::warn!("snapshot skipped: two earlier snapshots are still pending");
+        }
+    }
+
+    fn wants_renewal(&self) -> bool {
+        self.snapshots.is_idle() && self.shared.disk_room.wants_renewal()
+    }
+
+    /// Counts and logs cases where this server's tree differs from the leader's at the same transaction.
+    fn report_divergences(&mut self, progress: &Progress) {
+        let (divergences, last) = progress.divergences;
+        let counted = &self.shared.leader_stats.divergences;
+        if counted.load(Ordering::Relaxed) == divergences {
+            return;
+        }
+        counted.store(divergences, Ordering::Relaxed);
+        let now = self.replies.now;
+        let Some(last) = last.filter(|_| now >= self.next_divergence_log) else {
+            return;
+        };
+        self.next_divergence_log = now.plus(DIVERGENCE_LOG_INTERVAL_MS);
+        tracing::error!(
+            zxid = %last.zxid,
+            expected = %format_args!("{:x}", last.expected),
+            found = %format_args!("{:x}", last.found),
+            divergences,
+            "the tree differs from the leader's at the same transaction; stop this server, remove its version-2 folders, and restart it to resync from the leader"
+        );
+    }
+}
+
+impl Host for ServerHost {
+    type Conn = ConnHandle;
+    type Outputs = Replies;
+
+    const APPLIED_AT_ONCE_MAX: usize = 512;
+
+    fn now(&self) -> Now {
+        self.shared.clock.now()
+    }
+
+    fn mono(&self) -> Millis {
+        self.shared.clock.mono()
+    }
+
+    fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Replies) -> R) -> R {
+        let replica = self.shared.replica.read();
+        act(&replica, &mut self.replies)
+    }
+
+    fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<ConnHandle>, &mut Replies) -> R) -> R {
+        self.replies.now = self.shared.clock.mono();
+        let (mut replica, waited_since) = match self.shared.replica.try_write() {
+            Some(replica) => (replica, None),
+            None => {
+                let since = Instant::now();
+                (self.shared.replica.write(), Some(since))
+            }
+        };
+        self.times.waited_for_readers(&self.shared.stats, waited_since);
+        let mut watches = self.shared.watches.0.lock();
+        let result = act(&mut replica, &mut watches, &mut self.replies);
+        let tree_bytes = snapshots::tree_bytes(replica.tree());
+        let in_memory = (replica.tree().memory_bytes(), watches.memory_bytes());
+        drop((watches, replica));
+        self.shared.disk_room.set_tree_bytes(tree_bytes);
+        self.shared.memory.update(|used| (used.tree, used.watches) = in_memory);
+        result
+    }
+
+    /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
+    /// which saves two thread switches. Otherwise, the batch is handed to the log thread, which writes it in parallel.
+    fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
+        // Start a new log file if this batch is the first after a snapshot. Switching files is safe here, because no
+        // thread is writing to the log.
+        let first = batch.records().next().map(|(zxid, _)| zxid);
+        if first.is_some_and(|first| self.snapshots.rolls.take_due(first)) && !self.log.roll() {
+            return Err(Stopped);
+        }
+        self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
+        let (disks, bytes) = (&self.shared.disk_room, batch.disk_bytes());
+        disks.promise_to_log(bytes);
+        if self.log_is_elsewhere || !self.shared.queue.is_empty() || !disks.takes_batch(bytes) {
+            self.log.hand_over(batch);
+            return Ok(None);
+        }
+        let FlushTime { ended, elapsed } = self.log.flush_here(&batch).ok_or(Stopped)?;
+        self.disk_time += elapsed;
+        self.disk_wait_ms += u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
+        self.times.logged(&self.shared.stats, &batch, elapsed);
+        self.replies
+            .slow
+            .logged(batch.last_zxid(), self.shared.clock.mono_at(ended));
+        Ok(Some(batch))
+    }
+
+    fn applied(&mut self, progress: Progress) -> Result<(), Stopped> {
+        self.times.applied(&self.shared.stats, &progress, self.replies.now);
+        self.applied_count = progress.count;
+        if progress.may_snapshot {
+            self.take_snapshot();
+        }
+        self.report_divergences(&progress);
+        Ok(())
+    }
+
+    fn room(&self) -> Room {
+        Room {
+            lacks_memory: self.shared.memory.is_short(),
+            wants_txn: !self.snapshots.has_news(self.applied_count) && self.wants_renewal(),
+            ..self.shared.disk_room.room()
+        }
+    }
+
+    fn forget_watches(&mut self, conn: ConnId) {
+        // Use `self.change`, which blocks reads by taking the tree's write lock before it locks the watch table.
+        // Otherwise, a steady stream of reads that set watches could keep the table locked and starve this thread.
+        self.change(|_, watches, _| watches.remove_connection(conn));
+    }
+
+    fn forget_all_watches(&mut self) {
+        leftovers::forget_all_watches(&self.shared);
+        self.replies.forget();
+    }
+
+    fn send_replies(&mut self) {
+        self.replies.flush();
+    }
+
+    fn abandoned(&mut self, abandoned: Abandoned) {
+        self.shared.limits.finish(abandoned.requests, abandoned.bytes);
+        if abandoned.requests > 0 {
+            self.shared.stats.requests.abandoned.add(abandoned.requests as u64);
+        }
+    }
+
+    fn expired(&mut self, expired: Expired) {
+        let Expired { session, timeout_ms } = expired;
+        tracing::info!(%session, timeout_ms, "session expired");
+        self.shared.stats.sessions_expired.add(1);
+    }
+}
+
+/// Logs problems found in the tree at startup: nodes whose ACL is missing, and TTL nodes that will never expire because
+/// TTL support is disabled.
+fn warn_of_odd_nodes(tree: &Tree) {
+    let hidden = tree.hidden_ttl_nodes();
+    if hidden > 0 {
+        tracing::error!(
+            nodes = hidden,
+            "the tree has nodes with a time to live, but extendedTypesEnabled is off (or emulate353TTLNodes, for nodes created by release 3.5.3); they look like ephemeral nodes and do not expire. Enable the setting on all servers: Java servers without it delete these nodes"
+        );
+    }
+    let closed = tree.nodes_with_unknown_acl();
+    if closed > 0 {
+        tracing::warn!(
+            nodes = closed,
+            "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; in an ensemble the leader resends the ACLs, but on a standalone server they are lost"
+        );
+    }
+}

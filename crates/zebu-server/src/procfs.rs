@@ -1,0 +1,250 @@
+//! Everything that the server reads from `/proc` and from control groups. Other systems than Linux give no values.
+
+use std::fs;
+use std::path::Path;
+use std::str::FromStr;
+
+/// Clock ticks per second, the unit of the times in `/proc`. Linux uses this value on every architecture.
+const TICKS_PER_SECOND: f64 = 100.0;
+/// Length of a clock tick, in milliseconds.
+const TICK_MS: u64 = 10;
+
+/// Returns the number of open files.
+pub(crate) fn open_files() -> Option<u64> {
+    // Do not count the file descriptor that is open only for reading this directory.
+    let count = fs::read_dir("/proc/self/fd").ok()?.count().saturating_sub(1);
+    Some(count as u64)
+}
+
+/// Returns the maximum number of open files.
+pub(crate) fn open_files_max() -> Option<u64> {
+    let limits = fs::read_to_string("/proc/self/limits").ok()?;
+    let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
+    line.split_whitespace().next()?.parse().ok()
+}
+
+/// This process's memory and time usage.
+#[derive(Default)]
+pub(crate) struct Process {
+    pub(crate) resident_bytes: Option<u64>,
+    pub(crate) virtual_bytes: Option<u64>,
+    /// Memory available to this process: its cgroup limit, or the machine's total memory.
+    pub(crate) memory_bytes_max: Option<u64>,
+    pub(crate) threads: Option<u64>,
+    pub(crate) cpu_seconds: Option<f64>,
+    pub(crate) started_seconds: Option<f64>,
+}
+
+impl Process {
+    pub(crate) fn read() -> Self {
+        let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
+        let status = read("/proc/self/status");
+        let stat = read("/proc/self/stat");
+        // The process name is in parentheses and may contain any character, so read the fields after the last
+        // parenthesis.
+        let fields: Vec<f64> = stat
+            .rsplit_once(')')
+            .map_or("", |(_, rest)| rest)
+            .split_whitespace()
+            .map(|field| field.parse().unwrap_or(0.0))
+            .collect();
+        let booted: Option<f64> = number(&read("/proc/stat"), "btime ");
+        Self {
+            resident_bytes: kilobytes(&status, "VmRSS:"),
+            virtual_bytes: kilobytes(&status, "VmSize:"),
+            memory_bytes_max: memory_max(),
+            threads: number(&status, "Threads:"),
+            cpu_seconds: fields
+                .get(11)
+                .zip(fields.get(12))
+                .map(|(user, system)| (user + system) / TICKS_PER_SECOND),
+            started_seconds: booted
+                .zip(fields.get(19))
+                .map(|(booted, ticks)| booted + ticks / TICKS_PER_SECOND),
+        }
+    }
+}
+
+/// Finds the line that begins with `key`, and returns the number after `key`.
+fn number<N: FromStr>(lines: &str, key: &str) -> Option<N> {
+    let rest = lines.lines().find_map(|line| line.strip_prefix(key))?;
+    rest.split_whitespace().next()?.parse().ok()
+}
+
+fn kilobytes(lines: &str, key: &str) -> Option<u64> {
+    number(lines, key).map(|kilobytes: u64| kilobytes * 1024)
+}
+
+/// Returns the memory available to this process: its lowest cgroup limit, or the machine's total memory.
+fn memory_max() -> Option<u64> {
+    let machine = machine_bytes()?;
+    Some(control_group_bytes().map_or(machine, |limit| limit.min(machine)))
+}
+
+/// Returns the machine's total memory.
+pub(crate) fn machine_bytes() -> Option<u64> {
+    kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemTotal:")
+}
+
+/// Returns the memory that the machine has left.
+pub(crate) fn available_bytes() -> Option<u64> {
+    kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemAvailable:")
+}
+
+/// Returns the resident memory of this process.
+pub(crate) fn resident_bytes() -> Option<u64> {
+    kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")
+}
+
+/// Returns the resident memory of this process without mapped files, which the kernel can take back.
+pub(crate) fn anonymous_bytes() -> Option<u64> {
+    kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")
+}
+
+/// Returns the lowest memory limit among the control groups of this process.
+pub(crate) fn control_group_bytes() -> Option<u64> {
+    lowest_limit(
+        &fs::read_to_string("/proc/self/cgroup").ok()?,
+        Path::new("/sys/fs/cgroup"),
+    )
+}
+
+fn lowest_limit(groups: &str, root: &Path) -> Option<u64> {
+    /// cgroup v1 reports a number near 2^63 for a group without a limit.
+    const UNLIMITED_MIN: u64 = 1 << 62;
+    let lowest_of = |line: &str| {
+        let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
+        // cgroup v2 has a single hierarchy, whose name is empty.
+        let file = match controllers {
+            "" => "memory.max",
+            _ if controllers.split(',').any(|name| name == "memory") => "memory.limit_in_bytes",
+            _ => return None,
+        };
+        // The limits of the ancestors apply too. Inside a container, the process's own group may be mounted as the root.
+        let files = Path::new(group)
+            .ancestors()
+            .map(|group| root.join(controllers).join(group).join(file));
+        files
+            .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok())
+            .min()
+    };
+    groups
+        .lines()
+        .filter_map(lowest_of)
+        .min()
+        .filter(|bytes| *bytes < UNLIMITED_MIN)
+}
+
+/// One of this process's threads, as described by `/proc`.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Task {
+    pub(crate) tid: u32,
+    /// The thread's name, which the kernel truncates to 15 characters.
+    pub(crate) name: String,
+    pub(crate) state: &'static str,
+    pub(crate) cpu_ms: u64,
+    /// The kernel function in which the thread is waiting.
+    pub(crate) waits_in: Option<String>,
+}
+
+/// Returns the threads of this process, or an empty list on systems without `/proc`.
+pub(crate) fn tasks() -> Vec<Task> {
+    let Ok(entries) = fs::read_dir("/proc/self/task") else {
+        return Vec::new();
+    };
+    let read = |path: &Path, file| fs::read_to_string(path.join(file)).ok();
+    let mut tasks: Vec<Task> = entries
+        .flatten()
+        .filter_map(|entry| {
+            // If a thread exits while its files are being read, leave it out of the report.
+            let path = entry.path();
+            let mut task = parse_stat(&read(&path, "stat")?)?;
+            task.waits_in = read(&path, "wchan").filter(|function| function != "0" && !function.is_empty());
+            Some(task)
+        })
+        .collect();
+    tasks.sort_by_key(|task| task.tid);
+    tasks
+}
+
+/// Parses a thread's `stat` file. The name is in parentheses and may contain any character. Source: proc_pid_stat(5).
+fn parse_stat(stat: &str) -> Option<Task> {
+    let (head, rest) = stat.rsplit_once(')')?;
+    let (tid, name) = head.split_once('(')?;
+    let fields: Vec<&str> = rest.split_whitespace().collect();
+    let ticks = |at: usize| fields.get(at)?.parse::<u64>().ok();
+    Some(Task {
+        tid: tid.trim().parse().ok()?,
+        name: name.to_owned(),
+        state: match *fields.first()? {
+            "R" => "running",
+            "S" => "sleeping",
+            "D" => "waiting for a device",
+            "T" | "t" => "stopped",
+            _ => "ending",
+        },
+        cpu_ms: (ticks(11)? + ticks(12)?) * TICK_MS,
+        waits_in: None,
+    })
+}
+
+/// Returns the calling thread's kernel id. `/proc/thread-self` is a link to `<process>/task/<thread>`.
+pub(crate) fn own_tid() -> Option<u32> {
+    let path = fs::read_link("/proc/thread-self").ok()?;
+    path.file_name()?.to_str()?.parse().ok()
+}
+
+/// Returns a setting of the kernel, such as `hostname`.
+pub(crate) fn kernel(name: &str) -> Option<String> {
+    let text = fs::read_to_string(format!("/proc/sys/kernel/{name}")).ok()?;
+    Some(text.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lowest_limit_of_a_control_group_and_its_ancestors_counts() {
+        let root = tempfile::tempdir().unwrap();
+        for (file, text) in [
+            ("pod/memory.max", "1000\n"),
+            ("pod/server/memory.max", "max\n"),
+            ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
+            ("memory/old/memory.limit_in_bytes", "2000\n"),
+        ] {
+            let file = root.path().join(file);
+            fs::create_dir_all(file.parent().unwrap()).unwrap();
+            fs::write(file, text).unwrap();
+        }
+        let limit = |groups| lowest_limit(groups, root.path());
+        assert_eq!(limit("0::/pod/server\n"), Some(1000));
+        assert_eq!(limit("5:cpu:/pod\n4:memory:/old/hidden\n0::/\n"), Some(2000));
+        assert_eq!(limit("4:memory:/\n0::/\n"), None);
+        assert_eq!(lowest_limit("0::/\n", &root.path().join("pod")), Some(1000));
+    }
+
+    #[test]
+    fn thread_state_is_parsed_for_any_thread_name() {
+        let rest = "D 1 1 1 0 -1 4194304 100 0 0 0 123 45 0 0 20 0 1 0 14745 3133440 379";
+        let task = parse_stat(&format!("812 (a) b (c) {rest}")).unwrap();
+        let expected = Task {
+            tid: 812,
+            name: "a) b (c".into(),
+            state: "waiting for a device",
+            cpu_ms: 1680,
+            waits_in: None,
+        };
+        assert_eq!(task, expected);
+        for damaged in ["", "812", "812 (a)", "812 (a) R 1 2", "x (a) R"] {
+            assert_eq!(parse_stat(damaged), None, "{damaged}");
+        }
+    }
+
+    #[test]
+    fn sizes_are_found_by_their_key() {
+        let lines = "MemTotal:       24608404 kB\nMemFree:        19885620 kB\n";
+        assert_eq!(kilobytes(lines, "MemTotal:"), Some(24_608_404 << 10));
+        assert_eq!(kilobytes(lines, "MemAvailable:"), None);
+    }
+}
