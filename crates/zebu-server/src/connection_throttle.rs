@@ -6,11 +6,11 @@
 //!
 //! Source: `org.apache.zookeeper.server.BlueThrottle`.
 
+use fastrand::Rng;
 use parking_lot::Mutex;
 use zebu_proto::Millis;
 
 use crate::config::ConnectionThrottle as Config;
-use crate::random::Random;
 
 /// A server's connection throttle. Unless configured, it admits every connection.
 pub(crate) struct ConnectionThrottle(Option<Mutex<Bucket>>);
@@ -24,7 +24,7 @@ struct Bucket {
     judged_at: Millis,
     /// Probability that a handshake is refused, from 0 to 1.
     drop: f64,
-    random: Random,
+    random: Rng,
 }
 
 /// The kind of session that a client asks for in its handshake.
@@ -58,7 +58,7 @@ impl ConnectionThrottle {
                 filled_at: Millis(0),
                 judged_at: Millis(0),
                 drop: 0.0,
-                random: Random::new(seed),
+                random: Rng::with_seed(seed),
             })
         });
         Self(bucket)
@@ -120,7 +120,7 @@ impl Bucket {
                 self.drop = (self.drop - self.config.drop_decrease).max(0.0);
             }
         }
-        self.random.share() >= self.drop
+        self.random.f64() >= self.drop
     }
 }
 

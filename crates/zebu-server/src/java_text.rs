@@ -3,6 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::net::{IpAddr, SocketAddr};
 
+use jiff::Timestamp;
 use zebu_proto::WallMillis;
 
 /// The version string that the server reports. It starts with the compatible ZooKeeper release, so that clients can
@@ -23,13 +24,8 @@ pub fn version() -> String {
 
 /// Formats a date and time to the minute, like Java ZooKeeper's build date.
 fn built_on(seconds: i64) -> String {
-    let (days, minute) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400) / 60);
-    let (year, month, day) = civil(days);
-    format!(
-        "{year:04}-{month:02}-{day:02} {:02}:{:02} UTC",
-        minute / 60,
-        minute % 60
-    )
+    let time = Timestamp::from_second(seconds).unwrap_or_default();
+    time.strftime("%Y-%m-%d %H:%M UTC").to_string()
 }
 
 /// Text from a client, with control characters and line breaks written as in Java source: a TAB is `\u0009`. Such text
@@ -98,47 +94,9 @@ pub(crate) struct Date(pub(crate) WallMillis);
 
 impl Display for Date {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        const WEEKDAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-        const MONTHS: [&str; 12] = [
-            "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec",
-        ];
-        let seconds = self.0.0.div_euclid(1000);
-        let (days, second) = (seconds.div_euclid(86_400), seconds.rem_euclid(86_400));
-        let (year, month, day) = civil(days);
-        let name = |names: &'static [&'static str], at: i64| {
-            usize::try_from(at)
-                .ok()
-                .and_then(|at| names.get(at))
-                .copied()
-                .unwrap_or("?")
-        };
-        write!(
-            f,
-            "{} {} {day:02} {:02}:{:02}:{:02} UTC {year}",
-            name(&WEEKDAYS, days.rem_euclid(7)),
-            name(&MONTHS, month - 1),
-            second / 3600,
-            second / 60 % 60,
-            second % 60
-        )
+        let time = Timestamp::from_millisecond(self.0.0).unwrap_or_default();
+        time.strftime("%a %b %d %H:%M:%S UTC %Y").fmt(f)
     }
-}
-
-/// Converts days since 1970-01-01 to a Gregorian year, month and day. The calculation starts each year in March, so
-/// that the leap day falls at the end of the year.
-fn civil(days: i64) -> (i64, i64, i64) {
-    /// Days from March 1 of year 0 to 1970-01-01.
-    const EPOCH: i64 = 719_468;
-    const ERA: i64 = 146_097;
-    let days = days + EPOCH;
-    let (era, day_of_era) = (days.div_euclid(ERA), days.rem_euclid(ERA));
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let months_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * months_from_march + 2) / 5 + 1;
-    let month = (months_from_march + 2) % 12 + 1;
-    let year = era * 400 + year_of_era + i64::from(month <= 2);
-    (year, month, day)
 }
 
 #[cfg(test)]

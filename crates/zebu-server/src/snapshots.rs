@@ -12,6 +12,7 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use fastrand::Rng;
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::oneshot;
 use zebu_node::{DiskState, Shortage, SinceSnapshot};
@@ -23,7 +24,6 @@ use zebu_tree::snapshot::Capture;
 
 use crate::activity::{self, Activity};
 use crate::exit::{ExitCode, Fatal};
-use crate::random::Random;
 use crate::shared::Shared;
 use crate::snapshot_requests::{Asker, Request};
 use crate::thread::guarded;
@@ -40,7 +40,7 @@ pub(crate) struct Snapshots {
     captures: Option<SyncSender<Taken>>,
     work: Arc<Work>,
     thread: Option<JoinHandle<()>>,
-    random: Random,
+    random: Rng,
     snap_count: u64,
     size_limit: Option<u64>,
     due_at: Due,
@@ -187,7 +187,7 @@ impl Snapshots {
             captures: Some(captures),
             work,
             thread: Some(thread),
-            random: Random::new(shared.replica.read().tree().settings().hash_seed),
+            random: Rng::with_seed(shared.replica.read().tree().settings().hash_seed),
             snap_count: u64::from(storage.snap_count).max(2),
             size_limit: storage.snap_size_limit_bytes.map(std::num::NonZeroU64::get),
             due_at: Due::default(),
@@ -205,12 +205,12 @@ impl Snapshots {
     }
 
     fn draw(&mut self, txns: u64, log_bytes: u64) {
-        let mut half_to_all = |limit: u64| limit / 2 + self.random.below(limit / 2);
+        let mut half_to_all = |limit: u64| limit / 2 + self.random.u64(..(limit / 2).max(1));
         self.due_at = Due {
             txns: txns + half_to_all(self.snap_count),
             log_bytes: self.size_limit.map_or(u64::MAX, |limit| log_bytes + half_to_all(limit)),
             since: [txns, log_bytes],
-            postponed_percent: 75 + self.random.below(50),
+            postponed_percent: self.random.u64(75..125),
         };
         self.is_lack_logged = false;
     }

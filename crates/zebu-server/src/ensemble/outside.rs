@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fastrand::Rng;
 use parking_lot::Mutex;
 use zebu_member::{Event, LearnerPort, Outside, Route};
 use zebu_node::{MemoryShares, Stopped};
@@ -32,7 +33,6 @@ use crate::exit::{ExitCode, Fatal};
 use crate::host::ServerHost;
 use crate::links::events::PeerEvent;
 use crate::links::link::{CLOSING_MAX, Link, TreeSource};
-use crate::random::Random;
 use crate::shared::{CurrentMembership, Shared};
 use crate::{leftovers, recovery};
 
@@ -59,7 +59,7 @@ pub(crate) struct ServerOutside {
     pub(super) port_number: u64,
     pub(super) links: Links,
     pub(super) next_learner: Arc<AtomicU64>,
-    pub(super) random: Random,
+    pub(super) random: Rng,
     pub(super) journal: Journal,
     /// Runtime for the ports' tasks.
     pub(super) runtime: BackgroundRuntime,
@@ -165,7 +165,7 @@ impl Outside for ServerOutside {
     }
 
     fn random_below(&mut self, end: u64) -> u64 {
-        self.random.below(end)
+        self.random.u64(..end.max(1))
     }
 
     fn save_accepted_epoch(&mut self, epoch: Epoch) -> Result<(), Stopped> {

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use fastrand::Rng;
 use zebu_member::{Member, MemberConfig};
 use zebu_node::Host as _;
 use zebu_node::MemoryShares;
@@ -24,7 +25,7 @@ use crate::config::{Config, Listen, dynamic_files};
 use crate::events::{NodeEvent, ServerNode};
 use crate::host::ServerHost;
 use crate::links::events::PeerEvent;
-use crate::random::{Random, random_seed};
+use crate::random::random_seed;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
@@ -101,7 +102,7 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         port_number: 0,
         links: Links::default(),
         next_learner: Arc::new(AtomicU64::new(1)),
-        random: Random::new(random_seed()),
+        random: Rng::with_seed(random_seed()),
         journal: Journal::new(sid, now),
         runtime,
     };

@@ -12,6 +12,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use fastrand::Rng;
 use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper::{Request, Uri, header};
@@ -21,7 +22,7 @@ use tokio::net::TcpStream;
 use zebu_proto::WallMillis;
 
 use super::Observed;
-use crate::random::{Random, random_seed};
+use crate::random::random_seed;
 
 /// Maximum number of requests in the exporter's queue.
 const WAITING_MAX: usize = 1024;
@@ -99,7 +100,7 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
         Ok(runtime) => runtime,
         Err(error) => return tracing::warn!(%error, "span export is disabled: cannot start the exporter's runtime"),
     };
-    let mut random = Random::new(random_seed());
+    let mut random = Rng::with_seed(random_seed());
     let mut last_report = None;
     while let Ok(first) = requests.recv() {
         let mut spans = Vec::new();
@@ -171,11 +172,11 @@ fn message(spans: &[Value]) -> Value {
 }
 
 /// Appends one span for a request, and a child span for each stage that took at least a millisecond.
-fn add_spans(request: &Traced, random: &mut Random, spans: &mut Vec<Value>) {
+fn add_spans(request: &Traced, random: &mut Rng, spans: &mut Vec<Value>) {
     const SERVER: u8 = 2;
     const INTERNAL: u8 = 1;
     // OpenTelemetry does not allow all-zero ids.
-    let mut id = || format!("{:016x}", 1 + random.below(u64::MAX));
+    let mut id = || format!("{:016x}", random.u64(1..));
     let (trace, parent) = (id() + &id(), id());
     let begin = u64::try_from(request.received.0).unwrap_or(0);
     let nanos = |ms: u64| (ms * 1_000_000).to_string();
