@@ -7,7 +7,6 @@ use std::path::Path;
 
 use zebu_proto::Sid;
 
-use super::about::{DEFAULTS_OF_JAVA, DefaultOfJava};
 use super::draft::Draft;
 use super::error::ConfigError;
 use super::notice::{Level, Notice, NoticeKind, Place};
@@ -16,7 +15,7 @@ use super::reading::Reading;
 use super::server::Config;
 use super::settings::{Settings, Written};
 use super::system::SystemProperties;
-use super::table::{self, Found, Key, Meaning, PropertyName};
+use super::table::{self, DEFAULTS_OF_JAVA, DefaultOfJava, Found, Key, Meaning, PropertyName};
 use super::text::TextFile;
 
 /// An annotated configuration. It contains no passwords or other secrets, and none of its strings contain line breaks.
@@ -187,7 +186,7 @@ fn explained(written: &Written, reading: &Reading) -> ExplainedSetting {
 /// Returns a description of what a key does. For a key such as `server.2`, `N` in the description is replaced with the
 /// number.
 fn meaning(row: &Key, spelled: &str) -> Option<String> {
-    let text = row.meaning_for_people()?;
+    let text = row.description?;
     let number = row.name.strip_suffix('N').and_then(|_| spelled.rsplit('.').next());
     let number = number.filter(|number| number.parse::<u64>().is_ok());
     Some(match number {

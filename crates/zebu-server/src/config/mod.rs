@@ -31,7 +31,6 @@
 //! against each other. The result is a [`Config`] (`server.rs`). Loading opens no ports, and reads only configuration
 //! files, `myid`, and the names of data directories. `dynamic_files.rs` writes the member list after it has changed.
 
-mod about;
 mod admin;
 mod apply;
 mod console;

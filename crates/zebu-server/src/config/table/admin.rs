@@ -22,7 +22,8 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "true",
             set: |d, is_off| d.config.admin.enabled = !is_off,
         },
-    ),
+    )
+    .about("false: there is no admin server"),
     used(
         "admin.serverAddress",
         Prefixed,
@@ -33,12 +34,14 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("interface on which the admin port is open"),
     used(
         "admin.serverPort",
         Prefixed,
         Set::Port(|d, port| d.config.admin.port = port),
-    ),
+    )
+    .about("port of the admin server"),
     used(
         "admin.idleTimeout",
         Prefixed,
@@ -46,7 +49,9 @@ pub(super) static KEYS: &[Key] = &[
             default: 30_000,
             set: |d, ms| d.config.admin.idle_timeout_ms = ms,
         },
-    ),
+    )
+    .about("time after which an idle connection to the admin port is closed")
+    .counted_in("milliseconds"),
     used(
         "admin.commandURL",
         Prefixed,
@@ -57,15 +62,19 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("path of the commands on the admin port"),
     nothing(
         "admin.httpVersion",
         Prefixed,
         "the admin server answers HTTP/1.1 and HTTP/1.0",
     ),
-    switch("admin.portUnification", |d, on| d.config.admin.port_unification = on),
-    switch("admin.forceHttps", |d, on| d.config.admin.force_https = on),
-    switch("admin.needClientAuth", |d, on| d.config.admin.need_client_auth = on),
+    switch("admin.portUnification", |d, on| d.config.admin.port_unification = on)
+    .about("true: the admin port accepts TLS and plain text"),
+    switch("admin.forceHttps", |d, on| d.config.admin.force_https = on)
+    .about("true: the admin port accepts only TLS"),
+    switch("admin.needClientAuth", |d, on| d.config.admin.need_client_auth = on)
+    .about("true: clients of the admin port with TLS must present a certificate"),
     used(
         "admin.rateLimiterIntervalInMS",
         Prefixed,
@@ -74,15 +83,19 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.admin.rate_limit_interval = ms,
         },
-    ),
+    )
+    .about("minimum time between two snapshots that clients of the admin port request, in microseconds as in Java, and between two restores, in milliseconds"),
     flag("admin.snapshot.enabled", Prefixed, |d, on| {
         d.config.admin.snapshot_enabled = on;
-    }),
+    })
+    .about("true: clients of the admin port can request snapshots"),
     flag("admin.restore.enabled", Prefixed, |d, on| {
         d.config.admin.restore_enabled = on;
-    }),
+    })
+    .about("true: clients of the admin port can replace all data with a snapshot, see admin.md"),
     text("console.nodes", Prefixed, "all, local or off", |d, text| {
         d.config.admin.console_nodes = Some(ConsoleNodes::parse(text)?);
         Some(())
-    }),
+    })
+    .about("who can reach nodes in the console: all visitors (the default), those on this machine, or none"),
 ];

@@ -25,10 +25,12 @@ pub(super) static KEYS: &[Key] = &[
             _ => return None,
         }
         Some(())
-    }),
+    })
+    .about("a provider of Java ZooKeeper; SASLAuthenticationProvider allows the scheme sasl in ACLs"),
     flag("DigestAuthenticationProvider.enabled", Prefixed, |d, on| {
         d.config.auth.digest_enabled = on;
-    }),
+    })
+    .about("true: clients can authenticate with the scheme digest"),
     used(
         "DigestAuthenticationProvider.superDigest",
         Prefixed,
@@ -40,7 +42,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("digest of the superuser, who bypasses all ACLs"),
     used(
         "DigestAuthenticationProvider.digestAlg",
         Prefixed,
@@ -51,15 +54,19 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("password hash for the digest scheme; must be the same on all servers"),
     flag("IPAuthenticationProvider.usexforwardedfor", Prefixed, |d, on| {
         d.config.auth.trusts_forwarded_for = on;
-    }),
+    })
+    .about("true: the admin server takes the last address in the header field X-Forwarded-For for that of the caller"),
     text("ensembleAuthName", Prefixed, "names between commas", |d, list| {
         d.ensemble_names = items(list).map(str::to_owned).collect();
         Some(())
-    }),
-    switch("enforce.auth.enabled", |d, on| d.enforce_auth = on),
+    })
+    .about("names of this ensemble; a client that names another one is disconnected"),
+    switch("enforce.auth.enabled", |d, on| d.enforce_auth = on)
+        .about("true: a client must authenticate before its first request"),
     used(
         "enforce.auth.schemes",
         Prefixed,
@@ -70,7 +77,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("a client must authenticate with one of these schemes"),
     used(
         "skipACL",
         Prefixed,
@@ -79,7 +87,8 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "no",
             set: |d, on| d.config.auth.skip_acl = on,
         },
-    ),
+    )
+    .about("yes: ACLs are ignored"),
     nothing(
         "enableEagerACLCheck",
         Prefixed,

@@ -17,10 +17,11 @@ const NO_STAGES: &str = "zebu has no chain of request processors";
 const IN_TURN: &str = "the addresses of a server are tried one after the other";
 
 pub(super) static KEYS: &[Key] = &[
-    row("server.N", FileOnly, Membership),
-    row("group.N", FileOnly, Membership),
-    row("weight.N", FileOnly, Membership),
-    row("version", FileOnly, Membership),
+    row("server.N", FileOnly, Membership)
+        .about("member N of the ensemble: host:quorumPort:electionPort:role;clientPort"),
+    row("group.N", FileOnly, Membership).about("members whose votes are counted as one group"),
+    row("weight.N", FileOnly, Membership).about("weight of the vote of member N in its group"),
+    row("version", FileOnly, Membership).about("version of the list of servers"),
     used(
         "dynamicConfigFile",
         FileOnly,
@@ -31,13 +32,16 @@ pub(super) static KEYS: &[Key] = &[
                 (!path.is_empty()).then_some(())
             },
         },
-    ),
+    )
+    .about("file with the list of servers"),
     flag("standaloneEnabled", FileOnly, |d, on| {
         d.config.ensemble.standalone_enabled = on
-    }),
+    })
+    .about("true: a server that is alone in its list runs without an ensemble"),
     flag("reconfigEnabled", FileOnly, |d, on| {
         d.config.ensemble.reconfig_enabled = on
-    }),
+    })
+    .about("true: members can be added and removed while the ensemble runs"),
     used(
         "initLimit",
         FileOnly,
@@ -45,7 +49,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: TICKS,
             set: |d, ticks| d.config.ensemble.init_limit_ticks = ticks.and_then(NonZeroU32::new),
         },
-    ),
+    )
+    .about("time in which a learner must receive the state of its leader"),
     used(
         "syncLimit",
         FileOnly,
@@ -53,7 +58,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: TICKS,
             set: |d, ticks| d.config.ensemble.sync_limit_ticks = ticks.and_then(NonZeroU32::new),
         },
-    ),
+    )
+    .about("time by which a learner may lag behind its leader"),
     used(
         "connectToLearnerMasterLimit",
         FileOnly,
@@ -63,7 +69,8 @@ pub(super) static KEYS: &[Key] = &[
                 d.config.ensemble.connect_to_learner_master_limit_ticks = ticks.and_then(NonZeroU32::new);
             },
         },
-    ),
+    )
+    .about("time in which a leader must accept the connection of a learner; 1.5 s if it is not set"),
     used(
         "electionAlg",
         FileOnly,
@@ -73,7 +80,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "",
             set: |_, _| {},
         },
-    ),
+    )
+    .about("election algorithm; there is only one"),
     used(
         "peerType",
         FileOnly,
@@ -84,13 +92,16 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("has no effect: a server is an observer if its server.N line says so (:observer)"),
     flag("syncEnabled", Stronger("zookeeper.observer.syncEnabled"), |d, on| {
         d.config.ensemble.sync_enabled = on;
-    }),
+    })
+    .about("true: an observer keeps a log and snapshots"),
     flag("quorumListenOnAllIPs", FileOnly, |d, on| {
         d.config.ensemble.quorum_listen_on_all_ips = on;
-    }),
+    })
+    .about("true: the ports for other servers are open on all interfaces"),
     used(
         "observerMasterPort",
         FileOnly,
@@ -101,7 +112,8 @@ pub(super) static KEYS: &[Key] = &[
                 d.config.ensemble.observer_master_port = port.and_then(|port| u16::try_from(port.get()).ok());
             },
         },
-    ),
+    )
+    .about("port at which observers can follow this server instead of the leader"),
     nothing("quorum.cnxn.threads.size", FileOnly, "zebu chooses its threads itself"),
     // `oraclePath` lets one of two voting servers continue alone, which can lose acknowledged writes. See
     // `Ensemble::oracle_path` for details.
@@ -115,10 +127,12 @@ pub(super) static KEYS: &[Key] = &[
                 (!path.is_empty()).then_some(())
             },
         },
-    ),
+    )
+    .about("file that lets one of two servers continue alone, which can lose acknowledged writes"),
     flag("multiAddress.enabled", Prefixed, |d, on| {
         d.config.ensemble.multi_address = on
-    }),
+    })
+    .about("true: a server may have several addresses"),
     nothing("multiAddress.reachabilityCheckEnabled", Prefixed, IN_TURN),
     nothing("multiAddress.reachabilityCheckTimeoutMs", Prefixed, IN_TURN),
     // Leader, learner and election
@@ -130,7 +144,8 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "yes",
             set: |d, no| d.config.ensemble.leader_serves = !no,
         },
-    ),
+    )
+    .about("no: the leader accepts no clients"),
     used(
         "cnxTimeout",
         Prefixed,
@@ -138,7 +153,9 @@ pub(super) static KEYS: &[Key] = &[
             default: PeerConnections::CONNECT_TIMEOUT_MS_DEFAULT,
             set: |d, ms| d.config.ensemble.connections.connect_timeout_ms = ms,
         },
-    ),
+    )
+    .about("time in which the election port of another server must accept a connection")
+    .counted_in("milliseconds"),
     used(
         "quorumCnxnTimeoutMs",
         Prefixed,
@@ -147,7 +164,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.connections.initial_message_timeout_ms = ms,
         },
-    ),
+    )
+    .about("time in which a server that connects must identify itself; syncLimit if it is not set"),
     used(
         "electionPortBindRetry",
         Prefixed,
@@ -156,10 +174,12 @@ pub(super) static KEYS: &[Key] = &[
             unit: "times",
             set: |d, times| d.config.ensemble.connections.election_port_bind_retry = NonZeroU32::new(times),
         },
-    ),
+    )
+    .about("attempts to open the election port while it is in use; 0: no limit"),
     flag("tcpKeepAlive", Prefixed, |d, on| {
         d.config.ensemble.connections.tcp_keep_alive = on;
-    }),
+    })
+    .about("true: TCP keepalive on election connections"),
     used(
         "fastleader.minNotificationInterval",
         Prefixed,
@@ -168,7 +188,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.notifications.interval_ms_min = ms,
         },
-    ),
+    )
+    .about("pause before a server repeats its vote for the first time"),
     used(
         "fastleader.maxNotificationInterval",
         Prefixed,
@@ -177,7 +198,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.notifications.interval_ms_max = ms,
         },
-    ),
+    )
+    .about("longest pause between two repetitions of a vote"),
     used(
         "leader.maxTimeToWaitForEpoch",
         Prefixed,
@@ -185,7 +207,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.epoch_wait_ms_max = ms,
         },
-    ),
+    )
+    .about("time that a new leader waits for a quorum before it may give up"),
     used(
         "leader.maxConcurrentSnapSyncs",
         Prefixed,
@@ -194,7 +217,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "learners",
             set: |d, learners| d.config.ensemble.snapshot_syncs_max = learners,
         },
-    ),
+    )
+    .about("maximum number of learners receiving the whole tree at once"),
     used(
         "leader.maxConcurrentDiffSyncs",
         Prefixed,
@@ -203,7 +227,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "learners",
             set: |d, learners| d.config.ensemble.diff_syncs_max = learners,
         },
-    ),
+    )
+    .about("maximum number of learners receiving missed transactions at once"),
     nothing(
         "leader.ackLoggingFrequency",
         Prefixed,
@@ -246,7 +271,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("maximum amount of log sent to a learner from disk, as a fraction of the snapshot size"),
     used(
         "commitLogCount",
         Prefixed,
@@ -255,7 +281,9 @@ pub(super) static KEYS: &[Key] = &[
             why: "learners need that many to catch up after a short absence",
             set: |d, count| d.config.ensemble.commit_log_count = count,
         },
-    ),
+    )
+    .about("transactions kept in memory for learners that connect again")
+    .counted_in("transactions"),
     used(
         "observer.reconnectDelayMs",
         Prefixed,
@@ -263,7 +291,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.observer_reconnect_delay_ms = ms,
         },
-    ),
+    )
+    .about("longest random delay before an observer connects again"),
     used(
         "observer.election.DelayMs",
         Prefixed,
@@ -271,7 +300,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "ms",
             set: |d, ms| d.config.ensemble.observer_election_delay_ms = ms,
         },
-    ),
+    )
+    .about("longest random delay before an observer looks for a new leader"),
     nothing(
         "observerMaster.sizeLimit",
         Prefixed,
@@ -285,7 +315,8 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "false",
             set: |d, on| d.config.ensemble.connections.follower_nodelay = on,
         },
-    ),
+    )
+    .about("true: a learner sends packets without a delay (TCP_NODELAY)"),
     used(
         "leader.nodelay",
         Bare,
@@ -294,5 +325,6 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "false",
             set: |d, on| d.config.ensemble.connections.leader_nodelay = on,
         },
-    ),
+    )
+    .about("true: a leader sends packets without a delay (TCP_NODELAY)"),
 ];

@@ -5,7 +5,7 @@ use super::super::metrics::MetricNames;
 use super::super::tls::{items, store_format, versions};
 use super::super::value::Set;
 use super::PropertyName::FileOnly;
-use super::tls::{FORMATS, VERSIONS, password, path};
+use super::tls::{FORMATS, KEY_STORE, TRUST_STORE, VERSIONS, password, path};
 use super::{Key, flag, nothing, text, used};
 
 const NO_QUEUE: &str = "metrics are not queued";
@@ -19,24 +19,29 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "org.apache.zookeeper.metrics.impl.DefaultMetricsProvider",
             set: |d, is_enabled| d.config.metrics.is_enabled = is_enabled,
         },
-    ),
+    )
+    .about("exporter of metrics; PrometheusMetricsProvider opens a port for Prometheus"),
     text("metricsProvider.httpHost", FileOnly, "an address", |d, host| {
         d.metrics.host = (host != "0.0.0.0").then(|| host.to_owned());
         Some(())
-    }),
+    })
+    .about("interface on which the port for Prometheus is open"),
     used(
         "metricsProvider.httpPort",
         FileOnly,
         Set::Port(|d, port| d.metrics.http_port = Some(port)),
-    ),
+    )
+    .about("port for Prometheus"),
     used(
         "metricsProvider.httpsPort",
         FileOnly,
         Set::Port(|d, port| d.metrics.https_port = Some(port)),
-    ),
+    )
+    .about("port for Prometheus with TLS; the same as httpPort: one port accepts both"),
     flag("metricsProvider.exportJvmInfo", FileOnly, |d, on| {
         d.config.metrics.process = on;
-    }),
+    })
+    .about("true: the process's memory, threads and open files are exported to Prometheus"),
     text("metricsProvider.names", FileOnly, "3.9 or 3.10", |d, release| {
         d.config.metrics.names = match release {
             "3.9" => MetricNames::Release39,
@@ -44,7 +49,8 @@ pub(super) static KEYS: &[Key] = &[
             _ => return None,
         };
         Some(())
-    }),
+    })
+    .about("ZooKeeper release whose Prometheus metric names are used; exists only in zebu"),
     text(
         "metricsProvider.ssl.keyStore.location",
         FileOnly,
@@ -53,7 +59,8 @@ pub(super) static KEYS: &[Key] = &[
             d.metrics.tls.key_store.path = path(text);
             Some(())
         },
-    ),
+    )
+    .about(KEY_STORE),
     text(
         "metricsProvider.ssl.keyStore.password",
         FileOnly,
@@ -62,11 +69,13 @@ pub(super) static KEYS: &[Key] = &[
             d.metrics.tls.key_store.password = password(text);
             Some(())
         },
-    ),
+    )
+    .about("password of the key store"),
     text("metricsProvider.ssl.keyStore.type", FileOnly, FORMATS, |d, text| {
         d.metrics.tls.key_store.format = Some(store_format(text)?);
         Some(())
-    }),
+    })
+    .about("format of the key store; detected automatically"),
     text(
         "metricsProvider.ssl.trustStore.location",
         FileOnly,
@@ -75,7 +84,8 @@ pub(super) static KEYS: &[Key] = &[
             d.metrics.tls.trust_store.path = path(text);
             Some(())
         },
-    ),
+    )
+    .about(TRUST_STORE),
     text(
         "metricsProvider.ssl.trustStore.password",
         FileOnly,
@@ -84,21 +94,26 @@ pub(super) static KEYS: &[Key] = &[
             d.metrics.tls.trust_store.password = password(text);
             Some(())
         },
-    ),
+    )
+    .about("password of the trust store"),
     text("metricsProvider.ssl.trustStore.type", FileOnly, FORMATS, |d, text| {
         d.metrics.tls.trust_store.format = Some(store_format(text)?);
         Some(())
-    }),
+    })
+    .about("format of the trust store; detected automatically"),
     flag("metricsProvider.ssl.need.client.auth", FileOnly, |d, on| {
         d.metrics.needs_certificate = Some(on);
-    }),
+    })
+    .about("true: clients must present a certificate"),
     flag("metricsProvider.ssl.want.client.auth", FileOnly, |d, on| {
         d.metrics.wants_certificate = Some(on);
-    }),
+    })
+    .about("true: clients are asked for a certificate"),
     text("metricsProvider.ssl.enabledProtocols", FileOnly, VERSIONS, |d, text| {
         d.metrics.tls.enabled_protocols = Some(versions(text)?);
         Some(())
-    }),
+    })
+    .about("versions of TLS"),
     text(
         "metricsProvider.ssl.ciphersuites",
         FileOnly,
@@ -108,7 +123,8 @@ pub(super) static KEYS: &[Key] = &[
             d.metrics.tls.cipher_suites = (!names.is_empty()).then_some(names);
             Some(())
         },
-    ),
+    )
+    .about("cipher suites by their Java names"),
     nothing("metricsProvider.numWorkerThreads", FileOnly, NO_QUEUE),
     nothing("metricsProvider.maxQueueSize", FileOnly, NO_QUEUE),
     nothing("metricsProvider.workerShutdownTimeoutMs", FileOnly, NO_QUEUE),

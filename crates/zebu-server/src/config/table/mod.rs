@@ -26,6 +26,10 @@ pub(super) struct Key {
     pub(super) property: PropertyName,
     /// What zebu does with the key.
     pub(super) meaning: Meaning,
+    /// One line for `zebu check-config` and the reference page. Every key that has an effect has one.
+    pub(super) description: Option<&'static str>,
+    /// Unit of the value, if its type does not imply one.
+    unit: &'static str,
 }
 
 /// How the system property name is derived from the `zoo.cfg` key.
@@ -100,6 +104,30 @@ static SECURITY: [&[Key]; 8] = [
     sasl::KEYS,
 ];
 
+/// A key whose default in zebu differs from its default in Java ZooKeeper 3.9.
+pub(super) struct DefaultOfJava {
+    pub(super) key: &'static str,
+    pub(super) zebu: &'static str,
+    pub(super) java: &'static str,
+    /// Whether the key affects only ensemble members.
+    pub(super) is_of_ensemble: bool,
+}
+
+pub(super) static DEFAULTS_OF_JAVA: &[DefaultOfJava] = &[
+    DefaultOfJava {
+        key: "4lw.commands.whitelist",
+        zebu: "conf,dirs,envi,hash,isro,mntr,ruok,srvr,stat,wchs",
+        java: "srvr",
+        is_of_ensemble: false,
+    },
+    DefaultOfJava {
+        key: "fastleader.maxNotificationInterval",
+        zebu: "2000",
+        java: "60000",
+        is_of_ensemble: true,
+    },
+];
+
 pub(super) fn keys() -> impl Iterator<Item = &'static Key> {
     TABLES.iter().copied().flatten().chain(security_keys())
 }
@@ -146,6 +174,25 @@ pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
 pub(super) const PREFIX: &str = "zookeeper.";
 
 impl Key {
+    const fn about(mut self, description: &'static str) -> Self {
+        self.description = Some(description);
+        self
+    }
+
+    const fn counted_in(mut self, unit: &'static str) -> Self {
+        self.unit = unit;
+        self
+    }
+
+    /// Returns the unit of the key's values, or an empty string if they have no unit.
+    pub(super) fn unit(&self) -> &'static str {
+        match self.meaning.set().map_or("", Set::unit) {
+            "" => self.unit,
+            "ms" => "milliseconds",
+            unit => unit,
+        }
+    }
+
     /// Returns whether this row is a pattern that matches `key`. For example, the row `server.N` matches `server.1`.
     fn covers(&self, key: &str) -> bool {
         self.name
@@ -239,5 +286,7 @@ const fn row(name: &'static str, property: PropertyName, meaning: Meaning) -> Ke
         name,
         property,
         meaning,
+        description: None,
+        unit: "",
     }
 }

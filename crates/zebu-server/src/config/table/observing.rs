@@ -28,7 +28,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("format of the server's log; exists only in zebu"),
     used(
         "log.level",
         Prefixed,
@@ -40,7 +41,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("minimum log level; RUST_LOG decides if it is not set; exists only in zebu"),
     used(
         "request.warningthresholdms",
         Prefixed,
@@ -49,7 +51,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "milliseconds",
             set: |d, limit| d.config.slow_request_ms = limit,
         },
-    ),
+    )
+    .about("threshold for logging a write as slow; exists only in zebu"),
     used(
         "otlp.endpoint",
         Prefixed,
@@ -60,7 +63,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("collector that receives OpenTelemetry spans; OTEL_EXPORTER_OTLP_ENDPOINT if it is not set; exists only in zebu"),
     used(
         "otlp.sampleRate",
         Prefixed,
@@ -69,7 +73,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "writes",
             set: |d, rate| d.config.spans.sample_rate = rate,
         },
-    ),
+    )
+    .about("one in this many writes is traced, as is every slow write; exists only in zebu"),
     used(
         "diskReserveInKb",
         Prefixed,
@@ -78,7 +83,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "KiB",
             set: |d, kib| d.config.disk_reserve_bytes = Some(u64::from(kib) * 1024),
         },
-    ),
+    )
+    .about("free disk space below which writes are refused; 2 % of the disk if it is not set; exists only in zebu"),
     used(
         "memoryLimitInKb",
         Prefixed,
@@ -87,9 +93,11 @@ pub(super) static KEYS: &[Key] = &[
             unit: "KiB",
             set: |d, kib| d.config.memory_limit_bytes = Some(u64::from(kib) * 1024),
         },
-    ),
+    )
+    .about("memory within which the server stays by refusing growth; the limit of its control group or process if it is not set; exists only in zebu"),
     // Audit log
-    flag("audit.enable", Prefixed, |d, on| d.config.audit.enabled = on),
+    flag("audit.enable", Prefixed, |d, on| d.config.audit.enabled = on)
+    .about("true: changes by clients are written to the audit log"),
     not_yet_but(
         "audit.impl.class",
         Prefixed,
@@ -109,7 +117,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("file for the audit log, in log.dir; the server's log if it is not set"),
     used(
         "log.dir",
         Prefixed,
@@ -120,5 +129,6 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("directory of auditlog.file"),
 ];

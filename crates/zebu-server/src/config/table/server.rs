@@ -19,7 +19,7 @@ const BUFFERS: &str = "zebu's buffers grow and shrink automatically";
 
 pub(super) static KEYS: &[Key] = &[
     // Ports, sessions, data
-    used("clientPort", FileOnly, Set::Port(|d, port| d.client_port = Some(port))),
+    used("clientPort", FileOnly, Set::Port(|d, port| d.client_port = Some(port))).about("port for clients"),
     used(
         "clientPortAddress",
         FileOnly,
@@ -30,12 +30,14 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("interface on which clientPort is open; all interfaces if it is not set"),
     used(
         "secureClientPort",
         FileOnly,
         Set::Port(|d, port| d.secure_port = Some(port)),
-    ),
+    )
+    .about("port for clients that accepts only TLS"),
     used(
         "secureClientPortAddress",
         FileOnly,
@@ -46,7 +48,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("interface on which secureClientPort is open; all interfaces if it is not set"),
     used(
         "clientPortListenBacklog",
         FileOnly,
@@ -54,7 +57,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "connections",
             set: |d, count| d.config.client_port_listen_backlog = count,
         },
-    ),
+    )
+    .about("maximum number of connections waiting to be accepted"),
     used(
         "dataDir",
         FileOnly,
@@ -62,7 +66,8 @@ pub(super) static KEYS: &[Key] = &[
             allowed: "a directory",
             set: |_, path| (!path.is_empty()).then_some(()),
         },
-    ),
+    )
+    .about("directory of the snapshots and of myid, and of the log if dataLogDir is not set"),
     used(
         "dataLogDir",
         FileOnly,
@@ -70,7 +75,8 @@ pub(super) static KEYS: &[Key] = &[
             allowed: "a directory",
             set: |_, path| (!path.is_empty()).then_some(()),
         },
-    ),
+    )
+    .about("directory of the transaction log"),
     used(
         "tickTime",
         FileOnly,
@@ -80,7 +86,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.tick_time_ms = ms,
         },
-    ),
+    )
+    .about("length of a tick, in which other limits are counted"),
     used(
         "minSessionTimeout",
         FileOnly,
@@ -88,7 +95,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.min_session_timeout_ms = ms,
         },
-    ),
+    )
+    .about("shortest session timeout; 2 ticks if it is not set"),
     used(
         "maxSessionTimeout",
         FileOnly,
@@ -96,7 +104,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.max_session_timeout_ms = ms,
         },
-    ),
+    )
+    .about("longest session timeout; 20 ticks if it is not set"),
     used(
         "maxClientCnxns",
         FileOnly,
@@ -105,11 +114,14 @@ pub(super) static KEYS: &[Key] = &[
             unit: "connections",
             set: |d, limit| d.config.limits.max_client_cnxns = limit,
         },
-    ),
-    flag("localSessionsEnabled", FileOnly, |d, on| d.config.sessions.local = on),
+    )
+    .about("maximum connections from one address, per client port"),
+    flag("localSessionsEnabled", FileOnly, |d, on| d.config.sessions.local = on)
+        .about("true: a new session is local, which means that only its server knows it"),
     flag("localSessionsUpgradingEnabled", FileOnly, |d, on| {
         d.config.sessions.local_upgrading = on;
-    }),
+    })
+    .about("true: a local session becomes global when it creates an ephemeral node"),
     // Limits
     used(
         "globalOutstandingLimit",
@@ -119,6 +131,9 @@ pub(super) static KEYS: &[Key] = &[
             unit: "requests",
             set: |d, count| d.config.limits.global_outstanding_limit = count,
         },
+    )
+    .about(
+        "requests in flight above which the server takes only one batch of at most 128 at a time from each connection",
     ),
     used(
         "maxCnxns",
@@ -128,7 +143,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "connections",
             set: |d, limit| d.config.limits.max_cnxns = limit,
         },
-    ),
+    )
+    .about("maximum connections in total, per client port"),
     used(
         "jute.maxbuffer",
         Bare,
@@ -137,7 +153,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "bytes",
             set: |d, bytes| d.config.limits.jute_max_buffer_bytes = bytes,
         },
-    ),
+    )
+    .about("maximum request size, which also limits a node's data"),
     nothing_checked(
         "jute.maxbuffer.extrasize",
         Prefixed,
@@ -155,7 +172,9 @@ pub(super) static KEYS: &[Key] = &[
             default: LargeRequests::MAX_BYTES_DEFAULT,
             set: |d, bytes| d.config.limits.large_requests.max_bytes = bytes,
         },
-    ),
+    )
+    .about("memory limit for large requests in flight")
+    .counted_in("bytes"),
     used(
         "largeRequestThreshold",
         Prefixed,
@@ -164,8 +183,10 @@ pub(super) static KEYS: &[Key] = &[
             unit: "bytes",
             set: |d, limit| d.config.limits.large_requests.threshold_bytes = limit,
         },
-    ),
-    flag("enforceQuota", Prefixed, |d, on| d.config.znodes.enforce_quota = on),
+    )
+    .about("size above which a request is large"),
+    flag("enforceQuota", Prefixed, |d, on| d.config.znodes.enforce_quota = on)
+        .about("true: writes above a hard quota are refused"),
     nothing("intBufferStartingSizeBytes", Prefixed, BUFFERS),
     nothing("maxResponseCacheSize", Prefixed, CACHE),
     nothing("maxGetChildrenResponseCacheSize", Prefixed, CACHE),
@@ -178,7 +199,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "requests",
             set: |d, limit| d.config.request_throttle.max_requests = limit,
         },
-    ),
+    )
+    .about("maximum requests in flight; further requests wait"),
     used(
         "request_throttle_stall_time",
         Prefixed,
@@ -187,13 +209,16 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.request_throttle.stall_time_ms = ms,
         },
-    ),
+    )
+    .about("interval at which waiting requests are tried again"),
     flag("request_throttle_drop_stale", Prefixed, |d, on| {
         d.config.request_throttle.drop_stale = on
-    }),
+    })
+    .about("true: a waiting request that is stale is dropped, and its connection closed"),
     flag("request_stale_latency_check", Prefixed, |d, on| {
         d.config.request_throttle.stale_latency_check = on;
-    }),
+    })
+    .about("true: a request is stale when it has waited for the timeout of its session"),
     nothing("request_stale_connection_check", Prefixed, STALE),
     nothing("request_throttler.shutdownTimeout", Prefixed, SHUTDOWN),
     used(
@@ -204,7 +229,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, limit| d.config.request_throttle.throttled_op_wait_time_ms = limit,
         },
-    ),
+    )
+    .about("waiting time after which a request is refused"),
     used(
         "connection_throttle_tokens",
         Prefixed,
@@ -213,7 +239,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "tokens",
             set: |d, limit| d.config.connection_throttle.tokens = limit,
         },
-    ),
+    )
+    .about("tokens for new connections; a connection without a token is refused"),
     used(
         "connection_throttle_fill_time",
         Prefixed,
@@ -222,7 +249,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.connection_throttle.fill_time_ms = ms,
         },
-    ),
+    )
+    .about("interval at which tokens are added"),
     used(
         "connection_throttle_fill_count",
         Prefixed,
@@ -231,7 +259,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "tokens",
             set: |d, count| d.config.connection_throttle.fill_count = count,
         },
-    ),
+    )
+    .about("tokens added at each interval"),
     used(
         "connection_throttle_freeze_time",
         Prefixed,
@@ -239,25 +268,30 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.connection_throttle.freeze_time_ms = ms,
         },
-    ),
+    )
+    .about("interval at which the probability of refusing a connection at random changes"),
     used(
         "connection_throttle_drop_increase",
         Prefixed,
         Set::Ratio(|d, ratio| d.config.connection_throttle.drop_increase = ratio),
-    ),
+    )
+    .about("increase of the probability of random refusals while there are no tokens"),
     used(
         "connection_throttle_drop_decrease",
         Prefixed,
         Set::Ratio(|d, ratio| d.config.connection_throttle.drop_decrease = ratio),
-    ),
+    )
+    .about("decrease of the probability of random refusals while there are enough tokens"),
     used(
         "connection_throttle_decrease_ratio",
         Prefixed,
         Set::Ratio(|d, ratio| d.config.connection_throttle.decrease_ratio = ratio),
-    ),
+    )
+    .about("random refusals decrease while less than this fraction of the tokens is used up"),
     flag("connection_throttle_weight_enabled", Prefixed, |d, on| {
         d.config.connection_throttle.weight_enabled = on;
-    }),
+    })
+    .about("true: the token cost depends on the kind of session"),
     used(
         "connection_throttle_global_session_weight",
         Prefixed,
@@ -265,7 +299,9 @@ pub(super) static KEYS: &[Key] = &[
             default: 3,
             set: |d, weight| d.config.connection_throttle.global_session_weight = weight,
         },
-    ),
+    )
+    .about("tokens that a new global session takes")
+    .counted_in("tokens"),
     used(
         "connection_throttle_local_session_weight",
         Prefixed,
@@ -273,7 +309,9 @@ pub(super) static KEYS: &[Key] = &[
             default: 1,
             set: |d, weight| d.config.connection_throttle.local_session_weight = weight,
         },
-    ),
+    )
+    .about("tokens that a new local session takes")
+    .counted_in("tokens"),
     used(
         "connection_throttle_renew_session_weight",
         Prefixed,
@@ -281,11 +319,14 @@ pub(super) static KEYS: &[Key] = &[
             default: 2,
             set: |d, weight| d.config.connection_throttle.renew_session_weight = weight,
         },
-    ),
+    )
+    .about("tokens that a session takes when its client reconnects")
+    .counted_in("tokens"),
     // Network and threads
     flag("clientTcpKeepAlive", Prefixed, |d, on| {
         d.config.client_tcp_keep_alive = on
-    }),
+    })
+    .about("true: TCP keepalive on client connections"),
     used(
         "nio.sessionlessCnxnTimeout",
         Prefixed,
@@ -294,7 +335,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.limits.sessionless_cnxn_timeout_ms = ms,
         },
-    ),
+    )
+    .about("time in which a new connection must open a session"),
     nothing("serverCnxnFactory", Prefixed, "zebu cannot load Java classes"),
     nothing("nio.numSelectorThreads", Prefixed, THREADS),
     nothing("nio.numWorkerThreads", Prefixed, THREADS),
@@ -315,10 +357,12 @@ pub(super) static KEYS: &[Key] = &[
     nothing("bitHashCacheSize", Prefixed, WATCH_TABLE),
     flag("extendedTypesEnabled", Prefixed, |d, on| {
         d.config.znodes.extended_types = on
-    }),
+    })
+    .about("true: clients can create nodes with a time to live"),
     flag("emulate353TTLNodes", Prefixed, |d, on| {
         d.config.znodes.emulate_353_ttl_nodes = on
-    }),
+    })
+    .about("true: nodes with a time to live are recognized in the format of ZooKeeper 3.5.3"),
     used(
         "znode.container.checkIntervalMs",
         Bare,
@@ -327,7 +371,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.znodes.container.check_interval_ms = ms,
         },
-    ),
+    )
+    .about("interval at which empty containers and expired nodes are deleted"),
     used(
         "znode.container.maxPerMinute",
         Bare,
@@ -336,7 +381,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "nodes",
             set: |d, count| d.config.znodes.container.max_per_minute = count,
         },
-    ),
+    )
+    .about("maximum deletions of empty containers and expired nodes per minute"),
     used(
         "znode.container.maxNeverUsedIntervalMs",
         Bare,
@@ -345,7 +391,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, limit: Option<NonZeroU64>| d.config.znodes.container.max_never_used_ms = limit,
         },
-    ),
+    )
+    .about("age at which a container that never had a child is deleted"),
     // Four-letter commands and read-only mode
     used(
         "4lw.commands.whitelist",
@@ -357,6 +404,8 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
-    flag("readonlymode.enabled", Bare, |d, on| d.config.read_only_mode = on),
+    )
+    .about("four-letter words that the server answers"),
+    flag("readonlymode.enabled", Bare, |d, on| d.config.read_only_mode = on)
+        .about("true: a server without a quorum serves reads"),
 ];

@@ -27,7 +27,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "KiB",
             set: |d, kib| d.config.storage.pre_alloc_bytes = bytes(kib),
         },
-    ),
+    )
+    .about("size by which a log file is extended in advance"),
     used(
         "snapCount",
         Prefixed,
@@ -36,7 +37,9 @@ pub(super) static KEYS: &[Key] = &[
             why: "it must be 2 or more",
             set: |d, count| d.config.storage.snap_count = count,
         },
-    ),
+    )
+    .about("maximum transactions between two snapshots of a small tree")
+    .counted_in("transactions"),
     used(
         "snapSizeLimitInKb",
         Prefixed,
@@ -45,7 +48,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "KiB",
             set: |d, kib| d.config.storage.snap_size_limit_bytes = bytes(kib),
         },
-    ),
+    )
+    .about("maximum log growth between two snapshots of a small tree"),
     used(
         "txnLogSizeLimitInKb",
         Prefixed,
@@ -54,7 +58,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: "KiB",
             set: |d, kib| d.config.storage.txn_log_size_limit_bytes = bytes(kib),
         },
-    ),
+    )
+    .about("size at which the server begins a new log file"),
     used(
         "forceSync",
         Prefixed,
@@ -63,7 +68,8 @@ pub(super) static KEYS: &[Key] = &[
             otherwise: "yes",
             set: |d, off| d.config.storage.force_sync = !off,
         },
-    ),
+    )
+    .about("no: writes are acknowledged before they are on disk, so a power failure can lose them"),
     used(
         "fsync.warningthresholdms",
         PrefixedOrBare,
@@ -71,7 +77,8 @@ pub(super) static KEYS: &[Key] = &[
             unit: MS,
             set: |d, ms| d.config.storage.fsync_warning_threshold_ms = ms,
         },
-    ),
+    )
+    .about("time above which the log reports an fsync as slow"),
     nothing_checked(
         "flushDelay",
         Prefixed,
@@ -116,25 +123,33 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("compression of new snapshots"),
     flag("snapshot.trust.empty", Prefixed, |d, on| {
         d.config.storage.snapshot_trust_empty = on
-    }),
+    })
+    .about("true: a log is loaded even if there is no snapshot"),
     flag("serializeLastProcessedZxid.enabled", Prefixed, |d, on| {
         d.config.storage.serialize_last_processed_zxid = on;
-    }),
-    flag("digest.enabled", Prefixed, |d, on| d.config.storage.digest = on),
+    })
+    .about("true: a snapshot ends with the zxid of its last transaction"),
+    flag("digest.enabled", Prefixed, |d, on| d.config.storage.digest = on)
+    .about("true: digests of the tree are logged and compared"),
     flag("closeSessionTxn.enabled", Prefixed, |d, on| {
         d.config.storage.close_session_txn = on
-    }),
+    })
+    .about("true: the end of a session is logged with the nodes that it deletes"),
     // This setting exists only in zebu.
     flag("multi.create2Txns", Prefixed, |d, on| {
         d.config.storage.create2_txns_in_multi = on
-    }),
+    })
+    .about("true: a create2 in a multi is logged as such, which Java releases before 3.7.2 cannot read; exists only in zebu"),
     flag("datadir.autocreate", Prefixed, |d, on| {
         d.config.storage.datadir_autocreate = on
-    }),
-    flag("db.autocreate", Prefixed, |d, on| d.config.storage.db_autocreate = on),
+    })
+    .about("true: missing data directories are created"),
+    flag("db.autocreate", Prefixed, |d, on| d.config.storage.db_autocreate = on)
+    .about("true: a server with an empty directory may begin an empty database"),
     used(
         "autopurge.snapRetainCount",
         FileOnly,
@@ -143,7 +158,9 @@ pub(super) static KEYS: &[Key] = &[
             why: "at least three snapshots are kept",
             set: |d, count| d.config.purge.snap_retain_count = count,
         },
-    ),
+    )
+    .about("snapshots that a purge keeps")
+    .counted_in("snapshots"),
     used(
         "autopurge.purgeInterval",
         FileOnly,
@@ -155,5 +172,7 @@ pub(super) static KEYS: &[Key] = &[
                 Some(())
             },
         },
-    ),
+    )
+    .about("interval at which old snapshots and logs are deleted; 0: never")
+    .counted_in("hours"),
 ];

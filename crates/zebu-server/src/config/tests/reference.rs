@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::super::about::DEFAULTS_OF_JAVA;
-use super::super::table::{Key, Meaning, by_key, keys, security_keys};
+use super::super::table::{DEFAULTS_OF_JAVA, Key, Meaning, by_key, keys, security_keys};
 use super::super::value::Set;
 use super::super::{Config, SystemProperties};
 use super::inventory::DEFAULTS;
@@ -120,7 +119,7 @@ fn generated() -> String {
             Meaning::Membership => NO_DEFAULT.to_owned(),
             _ => values_of(key),
         };
-        let meaning = key.meaning_for_people().unwrap_or_default();
+        let meaning = key.description.unwrap_or_default();
         format!(
             "| `{}` | {} | {values} | {meaning} |\n",
             key.name,
@@ -168,13 +167,10 @@ fn reference_page_lists_every_key() {
 fn every_supported_key_has_a_description() {
     let unexplained: Vec<_> = keys()
         .filter(|key| matches!(key.meaning, Meaning::Used(_) | Meaning::Membership))
-        .filter(|key| key.meaning_for_people().is_none())
+        .filter(|key| key.description.is_none())
         .map(|key| key.name)
         .collect();
-    assert_eq!(
-        unexplained, [""; 0],
-        "write a line about each of them in config/about.rs"
-    );
+    assert_eq!(unexplained, [""; 0], "add `.about(..)` to their rows");
 }
 
 #[test]
