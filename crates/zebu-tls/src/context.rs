@@ -14,18 +14,18 @@ use parking_lot::{Mutex, RwLock};
 use rustls::client::Resumption;
 use rustls::pki_types::{IpAddr, Ipv4Addr, ServerName, UnixTime};
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, ClientConnection, Error, ServerConfig};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::time::{Instant, interval};
 use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
+use crate::keys::Keys;
 use crate::revocation::{List, Points, Revocation, block_on};
 use crate::suites::Offer;
 use crate::trust::{Role, Trust, Verifier};
 use crate::{
-    ClientAuth, KeyMaterial, Lifetime, Mismatch, Password, PeerCertificate, Records, StoreFile, TlsError, TlsSettings,
-    Validity,
+    ClientAuth, HostNames, KeyMaterial, Lifetime, Mismatch, Password, PeerCertificate, Records, StoreFile, TlsError,
+    TlsSettings, Validity,
 };
 
 /// Maximum number of servers for which a certificate name mismatch is logged. Each server is reported only once.
@@ -47,6 +47,16 @@ pub enum Use {
     Both,
 }
 
+impl Use {
+    const fn roles(self) -> &'static [Role] {
+        match self {
+            Self::Accept => &[Role::Server],
+            Self::Connect => &[Role::Client],
+            Self::Both => &[Role::Server, Role::Client],
+        }
+    }
+}
+
 /// Keys, trusted certificates and rules for TLS connections.
 ///
 /// Changed files are reloaded before the next handshake. The key and the trusted certificates are replaced together,
@@ -54,6 +64,8 @@ pub enum Use {
 pub struct TlsContext {
     settings: TlsSettings,
     purpose: Use,
+    /// The hosts by which other members reach this server. Empty if they are not known.
+    own_hosts: Vec<String>,
     /// Distribution points from which certificate revocation lists are downloaded. `None` if the lists come from a file
     /// or are not used.
     points: Option<Arc<Points>>,
@@ -70,9 +82,7 @@ struct Configs {
     trust: Option<Arc<Trust>>,
     accept: Option<Arc<ServerConfig>>,
     connect: Option<(ClientConfig, Arc<Trust>)>,
-    /// The period during which all local certificates are valid, and the path of the file that contains them. `None` if
-    /// there is no local certificate.
-    validity: Option<(Validity, PathBuf)>,
+    keys: Option<Arc<Keys>>,
 }
 
 impl fmt::Debug for TlsContext {
@@ -92,14 +102,55 @@ impl TlsContext {
         let points = (settings.crl && settings.crl_file.is_none()).then(Arc::default);
         let files = states(&settings);
         let configs = Configs::load(&settings, purpose, points.as_ref())?;
-        Ok(Self {
+        let context = Self {
+            own_hosts: Vec::new(),
             settings,
             purpose,
             points,
             configs: RwLock::new(Arc::new(configs)),
             files: Mutex::new(files),
             misnamed: Mutex::default(),
-        })
+        };
+        context.report_lifetime();
+        Ok(context)
+    }
+
+    /// Sets the hosts by which other members reach this server, for [`TlsContext::host_names`].
+    #[must_use]
+    pub fn with_own_hosts(self, own_hosts: Vec<String>) -> Self {
+        Self { own_hosts, ..self }
+    }
+
+    /// Returns how a peer is treated whose certificate is for another name.
+    ///
+    /// Where the settings say [`Mismatch::Logged`], a server demands of others what it fulfils itself: it refuses them
+    /// if its own current certificate for the same role names all its own hosts.
+    #[must_use]
+    pub fn host_names(&self) -> HostNames {
+        let keys = self.configs.read().keys.clone().filter(|_| !self.own_hosts.is_empty());
+        let is_named = |role| {
+            keys.as_ref()
+                .is_some_and(|keys| self.own_hosts.iter().all(|host| keys.are_for(role, host)))
+        };
+        let in_force = |set, role| match set {
+            Mismatch::Logged if is_named(role) => Mismatch::Refused,
+            set => set,
+        };
+        HostNames {
+            of_servers: in_force(self.settings.host_names.of_servers, Role::Server),
+            of_clients: in_force(self.settings.host_names.of_clients, Role::Client),
+        }
+    }
+
+    /// Returns whether a peer has presented this server's own certificate, as happens where one server's key store was
+    /// copied to all. Only an explicit setting refuses such a peer: with that key, it could act as this server anyway.
+    #[must_use]
+    pub fn is_own(&self, certificate: &PeerCertificate) -> bool {
+        self.configs
+            .read()
+            .keys
+            .as_ref()
+            .is_some_and(|keys| keys.contains(certificate.der()))
     }
 
     /// Downloads the revocation lists referenced by the local certificates or the trust store. Call this once before
@@ -239,11 +290,15 @@ impl TlsContext {
             return Err(TlsError::NoTrustStore);
         };
         let mut config = config.clone();
-        let are_names_compared = self.settings.host_names.of_servers == Mismatch::Refused;
+        let are_names_compared = self.host_names().of_servers == Mismatch::Refused;
         config.dangerous().set_certificate_verifier(Arc::new(Verifier {
             trust: trust.clone(),
-            is_required: true,
+            is_required: self.purpose == Use::Both && self.settings.client_auth == ClientAuth::Need,
             names: are_names_compared.then(|| names.to_vec()),
+            exempt: configs
+                .keys
+                .clone()
+                .filter(|_| self.settings.host_names.of_servers == Mismatch::Logged),
         }));
         // The TLS library always requires a server name, so use a dummy IP address if there is no host name. The peer
         // never sees this address, because the handshake carries only host names.
@@ -272,8 +327,7 @@ impl TlsContext {
     /// the key store. Negative if a certificate has already expired, and `None` if there is no local certificate.
     #[must_use]
     pub fn seconds_until_expiry(&self, now: SystemTime) -> Option<i64> {
-        let configs = self.configs.read();
-        let (validity, _) = configs.validity.as_ref()?;
+        let validity = self.validity()?;
         let seconds = |duration: Duration| i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
         Some(match validity.not_after.duration_since(now) {
             Ok(left) => seconds(left),
@@ -292,13 +346,13 @@ impl TlsContext {
                 None => drop(minutes.tick().await),
                 Some(points) => tokio::select! {
                     _ = minutes.tick() => {}
-                    () = points.added() => {}
+                    () = points.due() => {}
                 },
             }
-            let configs = self.current();
+            self.current();
             if reported.elapsed() >= REPORT {
                 reported = Instant::now();
-                configs.report_lifetime();
+                self.report_lifetime();
             }
             if let Some(points) = &self.points {
                 points.refresh().await;
@@ -335,6 +389,7 @@ impl TlsContext {
             Ok(configs) => {
                 *self.configs.write() = Arc::new(configs);
                 tracing::info!("reloaded the key and trusted certificates because their files changed");
+                self.report_lifetime();
             }
             Err(error) => {
                 tracing::error!(%error, "the key store or trust store files have changed and cannot be used; new connections use the previous ones");
@@ -346,14 +401,11 @@ impl TlsContext {
 impl Configs {
     fn load(settings: &TlsSettings, purpose: Use, points: Option<&Arc<Points>>) -> Result<Self, TlsError> {
         let offer = Offer::new(settings)?;
-        let key = match &settings.key_store {
-            Some(file) => Some(certified_key(file, &offer)?),
-            None => None,
-        };
+        let materials = settings.key_store.as_ref().map(read_keys).transpose()?;
         let revocation = match (&settings.crl_file, points) {
             (Some(path), _) => Some(Revocation::File(List::read(path)?)),
             (None, Some(points)) => {
-                points.add(key.iter().flat_map(|key| &key.cert));
+                points.add(materials.iter().flatten().flat_map(|key| &key.chain));
                 Some(Revocation::Points(points.clone()))
             }
             (None, None) => None,
@@ -362,40 +414,51 @@ impl Configs {
             Some(file) => Some(trust(file, revocation, settings.ocsp, &offer)?),
             None => None,
         };
-        let validity = key.as_ref().zip(settings.key_store.as_ref());
-        let validity = validity.and_then(|(key, file)| Some((Validity::of_all(&key.cert)?, file.path.clone())));
+        // The members of an ensemble usually trust the same authorities.
+        let shared_trust = trust.as_ref().filter(|_| purpose == Use::Both);
+        let presumed = shared_trust.map(|trust| trust.hints.clone()).unwrap_or_default();
+        let keys = materials.map(|materials| Keys::new(materials, presumed, &offer.provider).map(Arc::new));
+        let keys = keys.transpose().map_err(|error| unusable(&error))?;
         let accept = match purpose {
             Use::Connect => None,
             Use::Accept | Use::Both => {
-                let key = key.clone().ok_or(TlsError::NoKeyStore)?;
-                Some(Arc::new(accepting(settings, &offer, key, trust.clone())?))
+                let keys = keys.clone().ok_or(TlsError::NoKeyStore)?;
+                let mut config = accepting(settings, &offer, keys, trust.clone())?;
+                // Between members, a suite without a limit on records is preferred, whatever the peer's order.
+                config.ignore_client_order |= purpose == Use::Both;
+                Some(Arc::new(config))
             }
         };
         let connect = match purpose {
             Use::Accept => None,
             Use::Connect | Use::Both => {
                 let trust = trust.clone().ok_or(TlsError::NoTrustStore)?;
-                Some((connecting(&offer, key, &trust)?, trust))
+                Some((connecting(&offer, keys.clone(), &trust)?, trust))
             }
         };
-        let configs = Self {
+        Ok(Self {
             trust,
             accept,
             connect,
-            validity,
-        };
-        configs.report_lifetime();
-        Ok(configs)
+            keys,
+        })
     }
 }
 
-impl Configs {
+impl TlsContext {
+    /// Returns the period in which all local certificates that are in use are valid, or `None` without a key store.
+    fn validity(&self) -> Option<Validity> {
+        let keys = self.configs.read().keys.clone()?;
+        let roles = self.purpose.roles().iter();
+        roles.filter_map(|role| keys.validity(*role)).reduce(Validity::overlap)
+    }
+
     /// Logs a warning or an error if a local certificate is about to expire or is not currently valid.
     fn report_lifetime(&self) {
-        let Some((validity, store)) = &self.validity else {
+        let Some((validity, store)) = self.validity().zip(self.settings.key_store.as_ref()) else {
             return;
         };
-        let store = store.display();
+        let store = store.path.display();
         match validity.at(SystemTime::now()) {
             Lifetime::Valid => {}
             Lifetime::EndsSoon { days } => tracing::warn!(%store, days, "the certificate expires soon; renew it"),
@@ -410,7 +473,7 @@ impl Configs {
 fn accepting(
     settings: &TlsSettings,
     offer: &Offer,
-    key: Arc<CertifiedKey>,
+    keys: Arc<Keys>,
     trust: Option<Arc<Trust>>,
 ) -> Result<ServerConfig, TlsError> {
     let builder = ServerConfig::builder_with_provider(offer.provider.clone())
@@ -422,6 +485,7 @@ fn accepting(
             trust,
             is_required: auth == ClientAuth::Need,
             names: None,
+            exempt: None,
         })),
         (ClientAuth::Want, None) => {
             // Without a trust store, client certificates cannot be verified, so do not ask for them. In this
@@ -433,7 +497,7 @@ fn accepting(
         }
         (ClientAuth::Need, None) => return Err(TlsError::NoTrustStore),
     };
-    let mut config = builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)));
+    let mut config = builder.with_cert_resolver(keys);
     // Disable session resumption. A resumed session would skip client certificate verification, and could stay valid
     // after the trusted certificates change.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -442,51 +506,46 @@ fn accepting(
     Ok(config)
 }
 
-fn connecting(offer: &Offer, key: Option<Arc<CertifiedKey>>, trust: &Arc<Trust>) -> Result<ClientConfig, TlsError> {
+fn connecting(offer: &Offer, keys: Option<Arc<Keys>>, trust: &Arc<Trust>) -> Result<ClientConfig, TlsError> {
     // A placeholder certificate verifier. Each outgoing connection replaces it with one that knows the host names of
     // the server being contacted.
     let verifier = Verifier {
         trust: trust.clone(),
         is_required: true,
         names: Some(Vec::new()),
+        exempt: None,
     };
     let builder = ClientConfig::builder_with_provider(offer.provider.clone())
         .with_protocol_versions(&offer.versions)
         .map_err(|error| unusable(&error))?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier));
-    let mut config = match key {
-        Some(key) => builder.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(key))),
+    let mut config = match keys {
+        Some(keys) => builder.with_client_cert_resolver(keys),
         None => builder.with_no_client_auth(),
     };
     config.resumption = Resumption::disabled();
     Ok(config)
 }
 
-fn certified_key(file: &StoreFile, offer: &Offer) -> Result<Arc<CertifiedKey>, TlsError> {
-    let material = file.load_key()?;
-    report(file, &material);
-    let key = offer.provider.key_provider.load_private_key(material.key);
-    let key = key.map_err(|error| unusable(&error))?;
-    Ok(Arc::new(CertifiedKey::new(material.chain, key)))
-}
-
-/// Logs a warning if the key store contains several private keys, because only one is used. Also warns if a password is
-/// set for an unencrypted key, which Java ZooKeeper would reject.
-fn report(file: &StoreFile, material: &KeyMaterial) {
-    if !material.unused.is_empty() {
-        let (store, key, unused) = (file.path.display(), &material.name, material.unused.join(", "));
-        tracing::warn!(%store, key, unused, "the key store has several private keys, of which one is used");
+/// Reads the keys of a key store. Warns about keys that cannot be used, and if a password is set for an unencrypted key,
+/// which Java ZooKeeper would reject.
+fn read_keys(file: &StoreFile) -> Result<Vec<KeyMaterial>, TlsError> {
+    let keys = file.load_keys()?;
+    let others = keys.iter().take(1).flat_map(|first| &first.unused);
+    for key in others.filter(|name| keys.iter().all(|key| key.name != **name)) {
+        tracing::warn!(store = %file.path.display(), key, "a private key is not used: it has no certificate of its own, another password, or an unsupported type");
     }
-    if material.has_unused_password {
+    if keys.iter().any(|key| key.has_unused_password) {
         tracing::warn!(store = %file.path.display(), "the private key is not encrypted, although the key store has a password; Java ZooKeeper refuses this: encrypt the key, or remove the password");
     }
+    Ok(keys)
 }
 
 fn trust(file: &StoreFile, revocation: Option<Revocation>, ocsp: bool, offer: &Offer) -> Result<Arc<Trust>, TlsError> {
     let authorities = file.load_authorities()?;
     if let Some(Revocation::Points(points)) = &revocation {
-        points.add(&authorities);
+        points.add_trust_store(&authorities);
     }
     let trust = Trust::new(authorities, revocation, ocsp.then(Arc::default), &offer.provider).map_err(|error| {
         TlsError::Invalid {

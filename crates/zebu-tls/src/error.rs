@@ -44,6 +44,22 @@ pub enum TlsError {
     },
 }
 
+impl TlsError {
+    /// Returns whether the peer's certificate is trusted, but was issued for a different name.
+    #[must_use]
+    pub fn is_other_name(&self) -> bool {
+        let Self::Handshake(error) = self else {
+            return matches!(self, Self::OtherName { .. });
+        };
+        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+            Some(Error::InvalidCertificate(CertificateError::Other(cause))) => {
+                cause.0.downcast_ref().is_some_and(Self::is_other_name)
+            }
+            _ => false,
+        }
+    }
+}
+
 /// Describes why a handshake failed. Low-level protocol errors keep the library's message.
 fn describe(error: &io::Error) -> String {
     let Some(cause) = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) else {
@@ -57,7 +73,7 @@ fn describe(error: &io::Error) -> String {
         Error::InvalidMessage(_) => "the bytes received are not TLS".to_owned(),
         Error::InvalidCertificate(CertificateError::Other(cause)) => cause.to_string(),
         Error::InvalidCertificate(CertificateError::BadSignature) => {
-            "the other side does not have the key of its certificate, or has one that is too short: RSA keys need 2048 bits".to_owned()
+            "the other side does not have the key of its certificate, or has one that is too short: RSA keys need 2048 bits (`openssl req -new -newkey rsa:2048`)".to_owned()
         }
         Error::InvalidCertificate(_) => format!("the certificate is not accepted: {cause}"),
         Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::CertificateUnknown) => {

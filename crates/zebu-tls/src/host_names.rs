@@ -21,8 +21,10 @@ pub fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
     };
     let address: Option<IpAddr> = host.parse().ok();
     if names.is_empty() {
-        let common = certificate.subject().iter_common_name().last();
-        return common.is_some_and(|name| name.as_str().is_ok_and(|name| fits(name, host)));
+        return host_in_subject(&certificate).is_some_and(|name| match address {
+            Some(address) => name.parse() == Ok(address),
+            None => fits(name, host),
+        });
     }
     names.iter().any(|name| match (name, address) {
         (GeneralName::DNSName(name), None) => fits(name, host),
@@ -32,6 +34,22 @@ pub fn is_for(certificate: &CertificateDer<'_>, host: &str) -> bool {
         },
         _ => false,
     })
+}
+
+/// Returns the most specific common name, if it can be a host name or an address. The check of host names and the check
+/// of name constraints both use this function, so that no name passes the first and escapes the second.
+pub(crate) fn host_in_subject<'a>(certificate: &X509Certificate<'a>) -> Option<&'a str> {
+    let name = certificate.subject.iter_common_name().last()?.attr_value().data;
+    let name = str::from_utf8(name).ok().filter(|name| !name.is_empty())?;
+    let is_host = name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte));
+    (is_host || name.parse::<IpAddr>().is_ok()).then_some(name)
+}
+
+/// Returns a host name in lower case and without a final dot, which only turns off the resolver's search list.
+pub(crate) fn normal(host: &str) -> String {
+    host.strip_suffix('.').unwrap_or(host).to_ascii_lowercase()
 }
 
 /// Returns the host names and IP addresses among the certificate's subject alternative names, or `None` if that
@@ -46,7 +64,7 @@ fn alternative_names<'a>(certificate: &'a X509Certificate<'_>) -> Option<Vec<&'a
 /// Returns whether a certificate name matches a host. The name may contain one `*` wildcard, which matches any text
 /// without dots.
 fn fits(name: &str, host: &str) -> bool {
-    let (name, host) = (name.to_lowercase(), host.to_lowercase());
+    let (name, host) = (normal(name), normal(host));
     match name.split_once('*') {
         None => name == host,
         Some((beginning, end)) => {
@@ -80,6 +98,22 @@ mod tests {
             assert!(!is_for(&with, host), "{host}");
         }
         assert!(is_for(&certificate("old", &[]), "old"));
+    }
+
+    #[test]
+    fn final_dot_does_not_count() {
+        assert!(is_for(&certificate("a", &["zk1.example"]), "zk1.example."));
+        assert!(is_for(&certificate("a", &["*.example"]), "zk1.example."));
+        assert!(is_for(&certificate("zk1.example.", &[]), "zk1.example"));
+        assert!(!is_for(&certificate("zk1.example", &[]), "zk1.example.."));
+    }
+
+    #[test]
+    fn common_name_that_constraints_would_miss_names_no_host() {
+        // The Kelvin sign becomes `k` in lower case.
+        assert!(!is_for(&certificate("z\u{212a}1", &[]), "zk1"));
+        assert!(!is_for(&certificate("10.0.0.*", &[]), "10.0.0.1"));
+        assert!(is_for(&certificate("10.0.0.1", &[]), "10.0.0.1"));
     }
 
     #[test]

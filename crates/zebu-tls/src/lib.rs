@@ -4,15 +4,21 @@
 
 mod context;
 mod detect;
+mod encoding;
 mod error;
+#[doc(hidden)]
+pub mod fuzzing;
 mod host_names;
+mod keys;
 mod name_constraints;
 mod names;
 mod peer;
 mod plain_form;
 mod records;
+mod refusal;
 mod revocation;
 mod settings;
+mod signatures;
 mod store;
 mod suites;
 mod trust;

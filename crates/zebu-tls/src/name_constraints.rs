@@ -5,11 +5,15 @@
 //!
 //! Source: RFC 5280, section 4.2.1.10; `sun.security.x509.NameConstraintsExtension` in the JDK.
 
+use std::net::IpAddr;
+
 use x509_parser::asn1_rs::{Any, FromDer, Tag};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::oid_registry::{OID_PKCS9_EMAIL_ADDRESS, OID_X509_EXT_NAME_CONSTRAINTS};
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
+
+use crate::host_names;
 
 /// The names that a CA is permitted to certify, and those that it must not. A name type (DNS, IP, email and so on) with
 /// no entry in `permitted` is restricted only by `excluded`.
@@ -31,12 +35,34 @@ enum Position {
 
 /// Returns whether the name constraints of the CA `issuer` permit all names in a certificate further down the chain.
 pub(crate) fn permit(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
+    permit_all(issuer, names(certificate))
+}
+
+/// Returns whether the name constraints of `issuer` permit the common name of a peer. The common name counts if it can
+/// be a host name or an address, and the certificate has no alternative name of that type.
+pub(crate) fn permit_common_name(issuer: &X509Certificate<'_>, peer: &X509Certificate<'_>) -> bool {
+    let Some(host) = host_names::host_in_subject(peer) else {
+        return true;
+    };
+    let address = host.parse().ok().map(|address| match address {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    });
+    let name = address
+        .as_deref()
+        .map_or(GeneralName::DNSName(host), GeneralName::IPAddress);
+    let has_type = |other: &GeneralName<'_>| std::mem::discriminant(other) == std::mem::discriminant(&name);
+    names(peer).is_some_and(|names| names.iter().any(has_type)) || permit_all(issuer, Some(vec![name]))
+}
+
+/// `names` is `None` if they cannot be parsed.
+fn permit_all(issuer: &X509Certificate<'_>, names: Option<Vec<GeneralName<'_>>>) -> bool {
     let mut extensions = issuer.extensions().iter();
     let Some(extension) = extensions.find(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS) else {
         return true;
     };
     let is_repeated = extensions.any(|extension| extension.oid == OID_X509_EXT_NAME_CONSTRAINTS);
-    match (Constraints::parse(extension.value), names(certificate)) {
+    match (Constraints::parse(extension.value), names) {
         (Some(constraints), Some(names)) => !is_repeated && names.iter().all(|name| constraints.permit(name)),
         _ => false,
     }
@@ -132,6 +158,11 @@ fn position(name: &GeneralName<'_>, tree: &GeneralName<'_>) -> Position {
     }
 }
 
+/// Compares two distinguished names, ignoring string types, letter case and the number of spaces.
+pub(crate) fn is_same_name(one: &X509Name<'_>, other: &X509Name<'_>) -> bool {
+    one.as_raw() == other.as_raw() || is_below(one, other) == Some(true) && is_below(other, one) == Some(true)
+}
+
 /// Returns whether the distinguished name `name` starts with all components of the constraint `tree`. For example,
 /// `C=US, O=Acme, CN=host` starts with `C=US, O=Acme`.
 fn is_below(name: &X509Name<'_>, tree: &X509Name<'_>) -> Option<bool> {
@@ -172,7 +203,7 @@ fn is_same_value(one: &AttributeTypeAndValue<'_>, other: &AttributeTypeAndValue<
 /// Returns whether a host name satisfies a name constraint. The constraint, `tree`, is a domain. If it starts with a
 /// dot, only its subdomains match.
 fn is_host_in(name: &str, tree: &str) -> Option<bool> {
-    let (name, tree) = (name.to_ascii_lowercase(), tree.to_ascii_lowercase());
+    let (name, tree) = (host_names::normal(name), host_names::normal(tree));
     let is_inside = match name.strip_suffix(&tree) {
         Some("") => true,
         Some(before) => tree.is_empty() || tree.starts_with('.') || before.ends_with('.'),
@@ -180,7 +211,7 @@ fn is_host_in(name: &str, tree: &str) -> Option<bool> {
     };
     // A wildcard name may be only partly inside the constraint's domain, in which case the result is `None`. For
     // example, `*.example.com` covers the domain `a.example.com`, but also hosts outside it, such as `b.example.com`.
-    let may_be_inside = name.strip_prefix('*').is_some_and(|domain| tree.ends_with(domain));
+    let may_be_inside = name.split_once('*').is_some_and(|(_, domain)| tree.ends_with(domain));
     (is_inside || !may_be_inside).then_some(is_inside)
 }
 

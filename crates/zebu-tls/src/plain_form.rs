@@ -22,11 +22,11 @@ use x509_parser::oid_registry::{
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::X509Version;
 
-use crate::name_constraints;
 use crate::trust::Role;
+use crate::{name_constraints, signatures};
 
 /// Maximum number of intermediate certificates to consider from a peer. Limits how much work a peer can trigger.
-const INTERMEDIATES_MAX: usize = 8;
+pub(crate) const INTERMEDIATES_MAX: usize = 8;
 
 /// The certificate extensions that [`check`] understands. A certificate with any other critical extension is rejected.
 /// Certificate policy extensions are ignored unless a CA in the chain requires a policy, which [`needs_policy`]
@@ -153,7 +153,7 @@ fn needs_policy(chain: &Chain<'_>) -> bool {
     free == 0
 }
 
-fn parsed<'a>(certificates: &'a [CertificateDer<'a>]) -> Vec<X509Certificate<'a>> {
+pub(crate) fn parsed<'a>(certificates: &'a [CertificateDer<'a>]) -> Vec<X509Certificate<'a>> {
     let certificates = certificates.iter();
     certificates
         .filter_map(|certificate| Some(x509_parser::parse_x509_certificate(certificate).ok()?.1))
@@ -181,7 +181,7 @@ fn has_accepted_signature(certificate: &X509Certificate<'_>) -> bool {
 /// X.509 version 1 certificates always pass, because they have no usage restrictions. In later versions, the key usage
 /// must allow signing, and the extended key usage must allow the role. If the `is_ordinary` flag is false, the
 /// certificate must also be a CA certificate or have `anyExtendedKeyUsage`.
-fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
+pub(crate) fn may_be_used(certificate: &X509Certificate<'_>, role: Role, is_ordinary: bool) -> bool {
     if certificate.version() == X509Version::V1 {
         return true;
     }
@@ -219,7 +219,7 @@ fn may_issue_below(certificate: &X509Certificate<'_>) -> bool {
 }
 
 /// Returns whether all of a certificate's critical extensions are recognized.
-fn has_known_extensions(certificate: &X509Certificate<'_>) -> bool {
+pub(crate) fn has_known_extensions(certificate: &X509Certificate<'_>) -> bool {
     let mut extensions = certificate.extensions().iter();
     extensions.all(|extension| !extension.critical || KNOWN.contains(&extension.oid))
 }
@@ -253,14 +253,17 @@ fn permits_below(issuer: &X509Certificate<'_>, count: usize) -> bool {
 }
 
 fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -> bool {
-    issuer.subject().as_raw() == certificate.issuer().as_raw()
-        && certificate.verify_signature(Some(issuer.public_key())).is_ok()
+    issuer.subject().as_raw() == certificate.issuer().as_raw() && signatures::has_signed(issuer, certificate)
 }
 
 /// Returns whether an intermediate CA's name constraints permit every name in the chain below it.
 fn permits_names(issuer: &X509Certificate<'_>, chain: &Chain<'_>) -> bool {
     let mut certificates = chain.certificates();
     certificates.all(|certificate| name_constraints::permit(issuer, certificate))
+        && chain
+            .certificates()
+            .last()
+            .is_some_and(|peer| name_constraints::permit_common_name(issuer, peer))
 }
 
 /// Returns whether a trusted certificate may act as a certificate authority. As in Java, a client or server certificate

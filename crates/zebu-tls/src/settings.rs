@@ -97,8 +97,8 @@ pub struct HostNames {
 pub enum Mismatch {
     /// Do not compare names.
     Ignored,
-    /// Accept the certificate, but log a warning. Mismatches are common, because Java ZooKeeper does not verify server
-    /// host names by default.
+    /// Accept the certificate, but log a warning. A member whose own certificate names it refuses instead: see
+    /// [`TlsContext::host_names`](crate::TlsContext::host_names).
     Logged,
     /// Refuse the connection.
     Refused,

@@ -2,32 +2,21 @@
 
 use std::sync::{Arc, LazyLock};
 
-use rustls::crypto::{CipherSuiteCommon, CryptoProvider, aws_lc_rs};
-use rustls::{SupportedCipherSuite, SupportedProtocolVersion, Tls12CipherSuite, version};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::{SupportedCipherSuite, SupportedProtocolVersion, version};
 
-use crate::{TlsError, TlsSettings, Versions};
+use crate::{TlsError, TlsSettings, Versions, signatures};
 
-/// All of the TLS library's cipher suites, modified so that they do not limit the number of TLS records per connection.
+/// All of the TLS library's cipher suites, in order of preference.
 ///
-/// By default, the library allows 2^24 records per AES-GCM key. TLS 1.2 cannot switch keys, so the library then closes
-/// the connection. A busy connection between servers would reach this limit within an hour. Java and OpenSSL have no
-/// such limit.
+/// An AES-GCM key is safe for 2^24 records. TLS 1.2 cannot switch keys, so the library then closes the connection, which
+/// can happen within an hour between busy servers. ChaCha20 has no such limit, so it comes first for TLS 1.2.
 static SUITES: LazyLock<Vec<SupportedCipherSuite>> = LazyLock::new(|| {
-    let without_limit = |suite: &SupportedCipherSuite| match *suite {
-        SupportedCipherSuite::Tls12(suite) => {
-            let common = CipherSuiteCommon {
-                confidentiality_limit: u64::MAX,
-                ..suite.common
-            };
-            SupportedCipherSuite::Tls12(Box::leak(Box::new(Tls12CipherSuite { common, ..*suite })))
-        }
-        newer => newer,
-    };
-    aws_lc_rs::default_provider()
-        .cipher_suites
-        .iter()
-        .map(without_limit)
-        .collect()
+    let mut suites = aws_lc_rs::default_provider().cipher_suites;
+    suites.sort_by_key(
+        |suite| matches!(suite, SupportedCipherSuite::Tls12(suite) if suite.common.confidentiality_limit < u64::MAX),
+    );
+    suites
 });
 
 /// Protocol versions and cipher suites to offer to the peer.
@@ -45,6 +34,7 @@ impl Offer {
     pub(crate) fn new(settings: &TlsSettings) -> Result<Self, TlsError> {
         let mut provider = aws_lc_rs::default_provider();
         provider.cipher_suites.clone_from(&SUITES);
+        provider.signature_verification_algorithms.all = &signatures::ALGORITHMS;
         if let Some(names) = &settings.cipher_suites {
             let (known, unknown): (Vec<_>, Vec<_>) = names
                 .iter()
@@ -135,11 +125,14 @@ mod tests {
     }
 
     #[test]
-    fn connections_may_have_any_number_of_records() {
-        for suite in SUITES.iter() {
-            if let SupportedCipherSuite::Tls12(suite) = suite {
-                assert_eq!(suite.common.confidentiality_limit, u64::MAX);
+    fn tls_12_limits_the_records_for_one_aes_gcm_key() {
+        let offer = Offer::new(&TlsSettings::default()).unwrap();
+        let limits = offer.provider.cipher_suites.iter().filter_map(|suite| match suite {
+            SupportedCipherSuite::Tls12(old) if java_name(suite).contains("GCM") => {
+                Some(old.common.confidentiality_limit)
             }
-        }
+            _ => None,
+        });
+        assert_eq!(limits.collect::<Vec<_>>(), [1 << 24; 4]);
     }
 }

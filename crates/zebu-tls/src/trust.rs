@@ -2,27 +2,36 @@
 //!
 //! Java ZooKeeper accepts a certificate if it is in the trust store, or was issued by an authority in the trust store.
 
+use std::borrow::Cow;
+use std::io;
 use std::sync::Arc;
-use std::{fmt, io};
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
     verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, SignatureVerificationAlgorithm, TrustAnchor, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
-};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 use webpki::{
     CertRevocationList, EndEntityCert, ExpirationPolicy, KeyUsage, RevocationOptions, RevocationOptionsBuilder,
     UnknownStatusPolicy, UnsupportedSignatureAlgorithmContext, VerifiedPath,
 };
+use x509_parser::prelude::FromDer as _;
+use x509_parser::x509::X509Name;
 
-use crate::plain_form::Flaw;
+use crate::keys::Keys;
+use crate::plain_form::{Flaw, INTERMEDIATES_MAX};
+use crate::refusal::{Rarity, Untrusted, is_about_revocation, refused};
 use crate::revocation::{RSA_SHA_1, Responders, Revocation, Unconfirmed, is_signed_with_sha_1};
-use crate::{Mismatch, PeerCertificate, TlsError, host_names, plain_form};
+use crate::{Mismatch, PeerCertificate, TlsError, encoding, host_names, name_constraints, plain_form};
+
+/// Maximum size of the names of trusted certificates in a handshake message. The protocol has room for 65,535 bytes,
+/// but the JDK refuses messages of more than 32,768 (`jdk.tls.maxHandshakeMessageSize`).
+const HINTS_BYTES_MAX: usize = 32_000;
+/// The same limit for the first message of a handshake, which should fit into a few packets.
+const FIRST_HINTS_BYTES_MAX: usize = 4096;
 
 /// Whether a certificate belongs to the client or to the server of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,7 +53,7 @@ pub(crate) struct Trust {
     roots: RootCertStore,
     /// Subject names of all trusted certificates. The server sends these names during the handshake, because some
     /// clients use them to choose which certificate to present.
-    hints: Vec<DistinguishedName>,
+    pub(crate) hints: Vec<DistinguishedName>,
     algorithms: WebPkiSupportedAlgorithms,
     /// Signature algorithms accepted for revocation lists.
     algorithms_of_lists: Vec<&'static dyn SignatureVerificationAlgorithm>,
@@ -91,6 +100,17 @@ impl Trust {
         })
     }
 
+    /// Returns the names of the trusted certificates, if they fit into `bytes_max`. A part of them is never sent, because
+    /// a peer that misses its authority presents no certificate.
+    fn hints_within(&self, bytes_max: usize) -> Option<&[DistinguishedName]> {
+        let bytes: usize = self
+            .hints
+            .iter()
+            .map(|name| size_of::<u16>() + name.as_ref().len())
+            .sum();
+        (1..=bytes_max).contains(&bytes).then_some(&self.hints)
+    }
+
     /// Decides whether to accept a peer's certificate. If OCSP is enabled, acceptance is provisional until
     /// [`Trust::confirm`] has checked for revocation after the handshake.
     pub(crate) fn check(
@@ -122,6 +142,17 @@ impl Trust {
             NameConstraintViolation | RequiredEkuNotFoundContext(_) | UnsupportedCriticalExtension
         );
         let unusual = plain_form::check(certificate, intermediates, &self.authorities, role, now, is_ordinary);
+        let is_outdated = matches!(
+            cause,
+            webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }
+        );
+        if unusual.is_err()
+            && !is_outdated
+            && !is_about_revocation(&cause)
+            && let Some(rarity) = Rarity::find(certificate, intermediates, &self.authorities)
+        {
+            return Err(refused(Untrusted::Rare(rarity)));
+        }
         match (unusual, self.revocation.is_some() || self.responders.is_some()) {
             (Ok(()), false) => Ok(()),
             (Ok(()), true) if !is_about_revocation(&cause) => Err(refused(Untrusted::Unchecked)),
@@ -187,9 +218,10 @@ impl Trust {
         now: UnixTime,
     ) -> Result<Vec<(CertificateDer<'static>, CertificateDer<'static>)>, webpki::Error> {
         let certificate = EndEntityCert::try_from(certificate)?;
-        let path = self.path(&certificate, intermediates, role, now, None)?;
+        let roots = self.roots_for(&certificate, intermediates);
+        let path = self.path(&certificate, intermediates, &roots, role, now, None)?;
         // `roots` has the same order as `authorities`.
-        let mut authorities = self.authorities.iter().zip(&self.roots.roots);
+        let mut authorities = self.authorities.iter().zip(roots.iter());
         let authority = authorities.find(|(_, root)| *root == path.anchor());
         let (authority, _) = authority.ok_or(webpki::Error::UnknownIssuer)?;
         let chain = chain(&path);
@@ -197,11 +229,47 @@ impl Trust {
         Ok(chain.into_iter().zip(issuers).collect())
     }
 
+    /// Returns the trusted authorities, with their names encoded as in the peer's certificates. The TLS library compares
+    /// names byte by byte, but a tool that renews an authority's certificate may choose another string type.
+    fn roots_for(
+        &self,
+        certificate: &EndEntityCert<'_>,
+        intermediates: &[CertificateDer<'_>],
+    ) -> Cow<'_, [TrustAnchor<'static>]> {
+        let mut roots = Cow::Borrowed(&self.roots.roots[..]);
+        let intermediates = plain_form::parsed(&intermediates[..intermediates.len().min(INTERMEDIATES_MAX)]);
+        // A root that the peer sends along says nothing about the encoding in the certificates below it.
+        let issued = intermediates
+            .iter()
+            .filter(|issued| issued.issuer().as_raw() != issued.subject().as_raw());
+        let issuers = issued.filter_map(|issued| encoding::content(issued.issuer().as_raw()));
+        let issuers: Vec<_> = issuers.chain([certificate.issuer()]).collect();
+        if roots.iter().any(|root| issuers.contains(&root.subject.as_ref())) {
+            return roots;
+        }
+        for issuer in issuers {
+            let encoded = encoding::sequence(&[issuer]);
+            let Ok((_, name)) = X509Name::from_der(&encoded) else {
+                continue;
+            };
+            for (index, root) in self.roots.roots.iter().enumerate() {
+                let subject = encoding::sequence(&[&root.subject]);
+                if X509Name::from_der(&subject)
+                    .is_ok_and(|(_, subject)| name_constraints::is_same_name(&subject, &name))
+                {
+                    roots.to_mut()[index].subject = issuer.to_vec().into();
+                }
+            }
+        }
+        roots
+    }
+
     /// Builds the chain from a certificate up to a trusted CA, checking signatures, validity periods and purposes.
     fn path<'a>(
-        &'a self,
+        &self,
         certificate: &'a EndEntityCert<'a>,
         intermediates: &'a [CertificateDer<'a>],
+        roots: &'a [TrustAnchor<'a>],
         role: Role,
         now: UnixTime,
         revocation: Option<RevocationOptions<'_>>,
@@ -210,9 +278,16 @@ impl Trust {
             Role::Client => KeyUsage::client_auth(),
             Role::Server => KeyUsage::server_auth(),
         };
-        let roots = &self.roots.roots;
         let Some(revocation) = revocation else {
-            return certificate.verify_for_usage(self.algorithms.all, roots, intermediates, now, usage, None, None);
+            return certificate.verify_for_usage(
+                self.algorithms.all,
+                roots,
+                intermediates,
+                now,
+                usage,
+                None,
+                Some(&check_common_name),
+            );
         };
         // RSA with SHA-1 is allowed for revocation lists but not for certificates. Because the TLS library uses one set
         // of algorithms for both, include SHA-1 here and let `check_algorithms` reject certificates signed with it.
@@ -224,7 +299,7 @@ impl Trust {
             now,
             usage,
             revocation,
-            Some(&check_algorithms),
+            Some(&|path| check_algorithms(path).and_then(|()| check_common_name(path))),
         )
     }
 
@@ -239,8 +314,9 @@ impl Trust {
         lists: Option<&Revocation>,
     ) -> Result<(), webpki::Error> {
         let certificate = EndEntityCert::try_from(certificate)?;
+        let roots = self.roots_for(&certificate, intermediates);
         let verify =
-            |options: Option<RevocationOptions<'_>>| self.path(&certificate, intermediates, role, now, options);
+            |options: Option<RevocationOptions<'_>>| self.path(&certificate, intermediates, &roots, role, now, options);
         let Some(revocation) = lists else {
             return verify(None).map(|_| ());
         };
@@ -311,6 +387,23 @@ impl Trust {
     }
 }
 
+/// Rejects a chain if the name constraints of an intermediate authority do not permit the peer's common name. The TLS
+/// library checks only alternative names, because it never takes a common name for a host name.
+fn check_common_name(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
+    let peer = path.end_entity().der();
+    for issuer in path.intermediate_certificates() {
+        let issuer = issuer.der();
+        let [Ok((_, issuer)), Ok((_, peer))] = [&issuer, &peer].map(|der| x509_parser::parse_x509_certificate(der))
+        else {
+            return Err(webpki::Error::BadDer);
+        };
+        if !name_constraints::permit_common_name(&issuer, &peer) {
+            return Err(webpki::Error::NameConstraintViolation);
+        }
+    }
+    Ok(())
+}
+
 /// Rejects a chain if any of its certificates is signed with SHA-1.
 fn check_algorithms(path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
     match chain(path).iter().any(is_signed_with_sha_1) {
@@ -336,11 +429,13 @@ fn chain(path: &VerifiedPath<'_>) -> Vec<CertificateDer<'static>> {
 #[derive(Debug)]
 pub(crate) struct Verifier {
     pub(crate) trust: Arc<Trust>,
-    /// Whether a client has to present a certificate.
+    /// Whether this side demands a certificate when it accepts a connection.
     pub(crate) is_required: bool,
     /// Expected host names and addresses of the server being connected to. Its certificate must contain at least one of
     /// them. `None` if host names are not verified.
     pub(crate) names: Option<Vec<String>>,
+    /// Keys whose certificates need not contain one of `names`: see [`TlsContext::is_own`](crate::TlsContext::is_own).
+    pub(crate) exempt: Option<Arc<Keys>>,
 }
 
 /// Methods shared by the library's client and server verifier traits.
@@ -376,7 +471,7 @@ impl ClientCertVerifier for Verifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        &self.trust.hints
+        self.trust.hints_within(HINTS_BYTES_MAX).unwrap_or_default()
     }
 
     fn verify_client_cert(
@@ -393,6 +488,14 @@ impl ClientCertVerifier for Verifier {
 }
 
 impl ServerCertVerifier for Verifier {
+    /// Lets a server with several keys choose one that is trusted here. Java gives up if none of its issuers is named,
+    /// so only members get these names: they get the same names when they connect to this server.
+    fn root_hint_subjects(&self) -> Option<&[DistinguishedName]> {
+        self.trust
+            .hints_within(FIRST_HINTS_BYTES_MAX)
+            .filter(|_| self.is_required)
+    }
+
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -402,7 +505,9 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.trust.check(certificate, intermediates, Role::Server, now)?;
-        if let Some(names) = &self.names {
+        if let Some(names) = &self.names
+            && !self.exempt.as_ref().is_some_and(|keys| keys.contains(certificate))
+        {
             PeerCertificate::new(certificate, intermediates)
                 .check_names(names, Mismatch::Refused)
                 .map_err(refused)?;
@@ -411,91 +516,6 @@ impl ServerCertVerifier for Verifier {
     }
 
     signatures!();
-}
-
-/// Why a certificate was rejected. `Display` produces the log message.
-///
-/// Messages must not contain dates, because the logging code detects repeated rejections by comparing their text.
-#[derive(Debug)]
-enum Untrusted {
-    Chain(webpki::Error),
-    /// The certificate failed both the TLS library's check and the more lenient fallback check in the `plain_form`
-    /// module. Holds the error from the fallback check.
-    Unusual(Flaw),
-    /// The client's certificate does not allow its key to be used for signatures.
-    KeyUsage,
-    /// The settings require a revocation check, but the check cannot be performed on this certificate.
-    Unchecked,
-    /// An OCSP responder reported the certificate as revoked.
-    Revoked {
-        responder: String,
-    },
-    /// Neither a responder nor a revocation list says whether the certificate was revoked.
-    Undecided {
-        reason: String,
-        lists: String,
-    },
-}
-
-fn is_about_revocation(error: &webpki::Error) -> bool {
-    use webpki::Error::{CertRevoked, CrlExpired, UnknownRevocationStatus};
-    matches!(error, CertRevoked | CrlExpired { .. } | UnknownRevocationStatus)
-}
-
-impl fmt::Display for Untrusted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        use webpki::Error::{
-            CertExpired, CertNotValidYet, CertRevoked, CrlExpired, InvalidSignatureForPublicKey,
-            RequiredEkuNotFoundContext, UnknownIssuer, UnknownRevocationStatus, UnsupportedSignatureAlgorithmContext,
-        };
-        f.write_str(match self {
-            Self::Unchecked => {
-                "the certificate has no extensions, is a CA certificate, or depends on policies, on constraints for \
-                 distinguished names or on an intermediate authority for other purposes, so it cannot be checked for \
-                 revocation (crl, ocsp)"
-            }
-            Self::KeyUsage => "the certificate may not be used for signatures, which every client needs (key usage)",
-            Self::Revoked { responder } => {
-                return write!(f, "the certificate was revoked by its authority, according to {responder} (ocsp)");
-            }
-            Self::Undecided { reason, lists } => {
-                return write!(f, "nothing confirms that the certificate was not revoked (ocsp): {reason}; {lists}");
-            }
-            Self::Chain(UnknownIssuer) | Self::Unusual(Flaw::UnknownIssuer) => {
-                "the certificate was not issued by an authority in the trust store"
-            }
-            Self::Chain(InvalidSignatureForPublicKey) => {
-                "the certificate was issued by another authority, which has the same name as one in the trust store"
-            }
-            Self::Chain(CertExpired { .. }) | Self::Unusual(Flaw::Expired) => "the certificate has expired",
-            Self::Chain(CertNotValidYet { .. }) | Self::Unusual(Flaw::NotValidYet) => "the certificate is not valid yet",
-            Self::Chain(RequiredEkuNotFoundContext(_)) => {
-                "the certificate may not be used for this purpose (extended key usage)"
-            }
-            Self::Chain(UnsupportedSignatureAlgorithmContext(_)) => {
-                "the certificate, or one between it and its authority, is signed with an algorithm that is not secure, such as SHA-1; issue it again with SHA-256"
-            }
-            Self::Unusual(Flaw::Unsuitable) => {
-                "the certificate is marked as a CA certificate or has no extensions, and is signed with SHA-1, or may \
-                 not be used for this purpose; issue it again"
-            }
-            Self::Chain(CertRevoked) => "the certificate was revoked by its authority",
-            Self::Chain(CrlExpired { .. }) => "the revocation list of the certificate's authority has expired (crl)",
-            Self::Chain(UnknownRevocationStatus) => {
-                "there is no revocation list of the certificate's authority, or none yet (crl)"
-            }
-            // Truncate the error message, because it can quote arbitrarily long text from the peer's certificate.
-            Self::Chain(other) => return write!(f, "the certificate is not accepted: {:.200}", other.to_string()),
-        })
-    }
-}
-
-impl std::error::Error for Untrusted {}
-
-/// Returns an error that rejects a certificate with the TLS alert `certificate_unknown`. Java sends this alert for
-/// every rejected certificate, whatever the cause.
-fn refused(cause: impl std::error::Error + Send + Sync + 'static) -> Error {
-    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(cause))))
 }
 
 impl PeerCertificate {

@@ -52,10 +52,19 @@ impl Validity {
             .iter()
             .map(|certificate| Self::of(certificate).ok())
             .collect();
-        all?.into_iter().reduce(|one, other| Self {
-            not_before: one.not_before.max(other.not_before),
-            not_after: one.not_after.min(other.not_after),
-        })
+        all?.into_iter().reduce(Self::overlap)
+    }
+
+    /// Returns the period that both periods share.
+    pub(crate) fn overlap(self, other: Self) -> Self {
+        Self {
+            not_before: self.not_before.max(other.not_before),
+            not_after: self.not_after.min(other.not_after),
+        }
+    }
+
+    pub(crate) fn includes(&self, now: SystemTime) -> bool {
+        (self.not_before..=self.not_after).contains(&now)
     }
 
     /// Returns the certificate's status as of `now`.
@@ -85,7 +94,7 @@ impl From<&x509_parser::certificate::Validity> for Validity {
 
 /// Converts a certificate timestamp to a [`SystemTime`]. This cannot overflow, because X.509 allows only the years 0 to
 /// 9999.
-fn moment(time: ASN1Time) -> SystemTime {
+pub(crate) fn moment(time: ASN1Time) -> SystemTime {
     let seconds = Duration::from_secs(time.timestamp().unsigned_abs());
     if time.timestamp() < 0 {
         SystemTime::UNIX_EPOCH - seconds

@@ -3,7 +3,7 @@
 # Certificates are valid for 100 years. All passwords are "changeit", unless a name says otherwise.
 set -euo pipefail
 cd "$(dirname "$0")"
-find . -type f ! -name make.sh ! -name Names.java ! -name subjects.txt -delete
+find . -type f ! -path './recipes/*' ! -name make.sh ! -name Names.java ! -name subjects.txt -delete
 work=$(mktemp -d)
 trap 'rm -r "$work"' EXIT
 password=changeit

@@ -489,3 +489,160 @@ async fn client_needs_a_key_for_signatures() {
         assert_eq!(accepted.is_ok(), is_accepted, "{:?}", accepted.err());
     }
 }
+
+fn named(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.distinguished_name.push(DnType::CommonName, name);
+    params
+}
+
+/// Returns a new key and its certificate in PEM format.
+fn entry(params: &CertificateParams, issuer: &Authority) -> String {
+    let key = KeyPair::generate().unwrap();
+    key.serialize_pem() + &params.signed_by(&key, issuer).unwrap().pem()
+}
+
+impl Pair {
+    fn write(&self, name: &str, text: &str) -> Option<StoreFile> {
+        std::fs::write(self.dir.path().join(name), text).unwrap();
+        store(self.dir.path().join(name))
+    }
+}
+
+#[tokio::test]
+async fn name_constraints_bind_a_common_name_that_can_be_a_host_name() {
+    let pair = Pair::new();
+    let mut params = named("team");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let network = GeneralSubtree::IpAddress(rcgen::CidrSubnet::from_v4_prefix([10, 0, 0, 0], 8));
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: vec![GeneralSubtree::DnsName("corp.test".to_owned()), network],
+        excluded_subtrees: vec![GeneralSubtree::DnsName("zk1.corp.test".to_owned())],
+    });
+    let team = CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), &pair.issuer).unwrap();
+    let admitted = ["a.corp.test", "a.corp.test.", "10.0.0.1", "Alice Smith"];
+    let refused = [
+        "a.other.test",
+        "*.other.test",
+        "zk1.corp.test.",
+        "zk*.corp.test",
+        "192.0.2.1",
+    ];
+    // The second kind goes through the fallback validator.
+    for is_ca in [IsCa::ExplicitNoCa, IsCa::Ca(BasicConstraints::Unconstrained)] {
+        for name in admitted.iter().chain(&refused) {
+            let mut params = named(name);
+            params.is_ca = is_ca;
+            pair.write("client", &(entry(&params, &team) + &team.pem()));
+            assert_eq!(
+                pair.handshake().await.0.is_ok(),
+                admitted.contains(name),
+                "{name} {is_ca:?}"
+            );
+            params.subject_alt_names = CertificateParams::new(["b.corp.test", "10.0.0.2"].map(str::to_owned))
+                .unwrap()
+                .subject_alt_names;
+            pair.write("client", &(entry(&params, &team) + &team.pem()));
+            assert!(pair.handshake().await.0.is_ok(), "alternative names replace {name}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn certificates_from_recipes_are_accepted_or_refused_with_a_command() {
+    let recipe = |name| Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("testdata/recipes/{name}.pem"));
+    let pair = Pair::new();
+    let present = |name| accepted(&pair, recipe(name), recipe("authorities"), pair.client.versions);
+    for name in [
+        "version-1-below-p521",
+        "version-1-with-sha-512",
+        "pss-key",
+        "string-type",
+    ] {
+        assert_eq!(present(name).await.err().map(|error| error.to_string()), None, "{name}");
+    }
+    for (name, expected) in [
+        ("long-salt", "rsa_pss_saltlen:digest"),
+        ("short-key", "fewer than 2048 bits"),
+        ("ed448", "Ed448"),
+        ("version-1-string-type", "another string type"),
+    ] {
+        let text = cause(present(name).await);
+        assert!(text.contains(expected) && text.contains("`openssl x509 -req"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn key_is_chosen_by_its_purpose_and_by_what_the_peer_trusts() {
+    let mut pair = Pair::new();
+    let stranger = authority("another");
+    let mut keys = entry(&named("zoo1"), &stranger);
+    for purpose in [ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth] {
+        let mut params = named("zoo1");
+        params.extended_key_usages = vec![purpose];
+        keys += &entry(&params, &pair.issuer);
+    }
+    pair.client.key_store = pair.write("keys", &keys);
+    // With TLS 1.2 the connecting side cannot say what it trusts, so the member's own trust store decides.
+    for (tls13, trusted) in [(false, pair.issuer.pem()), (true, stranger.pem() + &pair.issuer.pem())] {
+        pair.client.versions = Versions { tls12: !tls13, tls13 };
+        pair.client.trust_store = pair.write("own trust", &trusted);
+        let [one, several] =
+            [&pair.server, &pair.client].map(|settings| TlsContext::new(settings.clone(), Use::Both).unwrap());
+        for (server, client) in [(&one, &several), (&several, &one)] {
+            let (accepted, connected) = handshake(server, client, "zoo1").await;
+            assert!(
+                accepted.is_ok() && connected.is_ok(),
+                "{tls13} {accepted:?} {connected:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
+async fn renewed_intermediate_is_sent_instead_of_the_expired_one() {
+    let pair = Pair::new();
+    let (mut params, key) = (named("middle"), KeyPair::generate().unwrap());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let renewed = params.signed_by(&key, &pair.issuer).unwrap();
+    params.not_after = date_time_ymd(2021, 1, 1);
+    let expired = CertifiedIssuer::signed_by(params, key, &pair.issuer).unwrap();
+    for above in [expired.pem() + &renewed.pem(), renewed.pem() + &expired.pem()] {
+        pair.write("zoo1", &(entry(&named("zoo1"), &expired) + &above));
+        pair.handshake().await.1.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn trust_store_may_have_more_names_than_a_handshake_has_room_for() {
+    let pair = Pair::new();
+    let others: String = (0..600)
+        .map(|number| authority(&format!("{number:0120}")).pem())
+        .collect();
+    pair.write("trusted.pem", &(others + &pair.issuer.pem()));
+    assert!(pair.handshake().await.0.unwrap().1.is_some());
+}
+
+#[tokio::test]
+async fn members_with_tls_12_agree_on_a_suite_without_a_record_limit() {
+    let mut pair = Pair::new();
+    let suites = ["AES_128_GCM", "CHACHA20_POLY1305"].map(|cipher| format!("TLS_ECDHE_ECDSA_WITH_{cipher}_SHA256"));
+    pair.client.cipher_suites = Some(suites.to_vec());
+    let [server, client] = [pair.server, pair.client].map(|settings| TlsContext::new(settings, Use::Both).unwrap());
+    let (stream, _) = handshake(&server, &client, "zoo1").await.0.unwrap();
+    let suite = stream.get_ref().1.negotiated_cipher_suite().unwrap().suite();
+    assert_eq!(format!("{suite:?}"), suites[1]);
+}
+
+#[tokio::test]
+async fn certificate_from_another_port_is_judged_by_the_rules_of_this_one() {
+    let (pair, other) = (Pair::new(), Pair::new());
+    let certificate = pair.handshake().await.0.unwrap().1;
+    let [own, other] = [pair.server, other.server].map(|settings| TlsContext::new(settings, Use::Accept).unwrap());
+    assert_eq!(
+        own.check_client(certificate.as_ref()).await.unwrap(),
+        certificate.as_ref()
+    );
+    assert!(own.check_client(None).await.is_err());
+    assert!(other.check_client(certificate.as_ref()).await.is_err());
+}

@@ -53,9 +53,15 @@ impl Authority {
     /// Returns a PEM revocation list containing the given serial numbers. It expires at the start of the year
     /// `expires`.
     fn list(&self, revoked: &[u64], expires: i32) -> String {
+        let expires = date_time_ymd(expires, 1, 1).unix_timestamp().unsigned_abs();
+        self.list_until(revoked, Duration::from_secs(expires))
+    }
+
+    /// `expires` is the time since the Unix epoch.
+    fn list_until(&self, revoked: &[u64], expires: Duration) -> String {
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2020, 1, 1),
-            next_update: date_time_ymd(expires, 1, 1),
+            next_update: date_time_ymd(1970, 1, 1) + expires,
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
             revoked_certs: revoked
@@ -343,4 +349,25 @@ async fn invalid_answers_leave_certificates_refused() {
         assert_eq!(setup.connect(&setup.server(), 8, None).await, NO_LIST, "{answer:?}");
     }
     assert_eq!(web.requests.lock().unwrap().len(), 4);
+}
+
+#[tokio::test]
+async fn list_that_ends_soon_is_replaced_without_waiting_for_the_usual_interval() {
+    let web = Web::start();
+    let setup = Setup::new(Some(&web.url("ca.crl")));
+    let soon = std::time::UNIX_EPOCH.elapsed().unwrap() + Duration::from_secs(3);
+    web.publish(&setup.authority.list_until(&[], soon));
+    let server = setup.server();
+    web.publish(&setup.authority.list(&[7], LATER));
+    let replaced = async {
+        let deadline = Instant::now() + Duration::from_secs(50);
+        while setup.connect(&server, 7, None).await != REVOKED {
+            assert!(Instant::now() < deadline);
+        }
+    };
+    tokio::select! {
+        () = server.maintain() => {}
+        () = replaced => {}
+    }
+    assert_eq!(setup.connect(&server, 8, None).await, "");
 }

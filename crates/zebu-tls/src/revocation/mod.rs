@@ -8,11 +8,12 @@ mod fetch;
 mod points;
 mod responders;
 mod rsa_sha1;
-mod status;
+pub(crate) mod status;
 
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use der::Decode;
 use rustls::crypto::aws_lc_rs;
@@ -24,7 +25,7 @@ pub(crate) use responders::{Responders, Unconfirmed};
 pub(crate) use rsa_sha1::{RSA_SHA_1, is_signed_with_sha_1};
 
 use self::status::Signed;
-use crate::TlsError;
+use crate::{TlsError, signatures, validity};
 
 /// Maximum size of a revocation list, or of a file containing several.
 const LIST_BYTES_MAX: u64 = 64 << 20;
@@ -45,7 +46,7 @@ impl Revocation {
             Self::File(lists) => lists.clone(),
             Self::Points(points) => points.lists(),
         };
-        lists.sort_by_key(|list| std::cmp::Reverse(list.issued));
+        lists.sort_by_key(|list| std::cmp::Reverse((list.issued, list.expires)));
         lists
     }
 }
@@ -56,6 +57,8 @@ pub(crate) struct List {
     pub(crate) content: CertRevocationList<'static>,
     /// When the CA issued the list, in seconds since the Unix epoch.
     issued: i64,
+    /// When the list ends (`nextUpdate`).
+    expires: Option<SystemTime>,
 }
 
 impl List {
@@ -83,7 +86,8 @@ impl List {
         if bytes.first() == Some(&SEQUENCE) {
             return Ok(vec![Self::from_der(bytes, authorities)?]);
         }
-        let blocks = pem::parse_many(bytes).map_err(|error| format!("invalid PEM: {error}"))?;
+        let blocks =
+            pem::parse_many(zebu_proto::text::decode(bytes)).map_err(|error| format!("invalid PEM: {error}"))?;
         let lists = blocks.iter().filter(|block| block.tag() == "X509 CRL");
         let lists = lists
             .map(|block| Self::from_der(block.contents(), authorities))
@@ -113,7 +117,8 @@ impl List {
             // Parse the revocation list with `Signed`, the type for signed OCSP responses. Both formats have the same
             // outer structure.
             let signed = Signed::from_der(der).map_err(|_| "it is not a revocation list")?;
-            let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+            let mut algorithms = aws_lc_rs::default_provider().signature_verification_algorithms;
+            algorithms.all = &signatures::ALGORITHMS;
             if !signed.has_accepted_algorithm(&algorithms) {
                 return Err("it is signed with an algorithm that is not secure or not known".to_owned());
             }
@@ -126,6 +131,7 @@ impl List {
         Ok(Self {
             content: CertRevocationList::Owned(content),
             issued: parsed.last_update().timestamp(),
+            expires: parsed.next_update().map(validity::moment),
         })
     }
 }

@@ -6,14 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use webpki::EndEntityCert;
 use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
 
 use super::fetch::{self, Answer};
@@ -22,15 +21,19 @@ use crate::plain_form;
 
 /// Maximum number of revocation list URLs (distribution points) to track. The URLs come from the key store, the trust
 /// store, and peer certificates issued by a trusted CA.
-const POINTS_MAX: usize = 32;
+const POINTS_MAX: usize = 64;
+/// The trust store adds distribution points only up to this number, so that a large one leaves room for those of peers.
+const POINTS_OF_TRUST_STORE_MAX: usize = 32;
 /// Maximum number of CA certificates kept for verifying the signatures on downloaded revocation lists.
 const AUTHORITIES_MAX: usize = 1024;
 /// Maximum URL length.
 const URL_BYTES_MAX: usize = 2048;
-/// Interval between downloads of a revocation list.
+/// Interval between downloads of a revocation list that is far from its end.
 const REFRESH: Duration = Duration::from_secs(5 * 60);
 /// Delay before a failed download is retried.
 const RETRY: Duration = Duration::from_secs(30);
+/// Shortest interval between downloads, reached when a list ends.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Download timeout.
 const DOWNLOAD_MAX: Duration = Duration::from_secs(15);
 /// Timeout for the initial download of all revocation lists, which blocks server startup.
@@ -57,20 +60,46 @@ struct Point {
     is_failing: bool,
 }
 
+impl Point {
+    fn expires(&self) -> Option<SystemTime> {
+        self.list.as_ref()?.expires
+    }
+}
+
+/// Returns the time until the next download, at most `usual`. An authority may publish the next list at any moment before
+/// the current one `expires`, or a little late, so downloads are the more frequent the nearer that moment is.
+fn pause(usual: Duration, expires: Option<SystemTime>, now: SystemTime) -> Duration {
+    match expires.map(|expires| expires.duration_since(now)) {
+        None => usual,
+        Some(Ok(left)) => (left / 2).clamp(PAUSE_MIN, usual),
+        Some(Err(past)) => (past.duration() / 4).clamp(PAUSE_MIN, RETRY),
+    }
+}
+
 impl Points {
     /// Adds the distribution points named in these certificates. Pass only trusted certificates, because requests will
     /// be sent to those URLs.
     pub(crate) fn add<'a>(&self, certificates: impl IntoIterator<Item = &'a CertificateDer<'a>>) {
-        let certificates = certificates.into_iter();
-        for url in certificates
-            .inspect(|certificate| self.add_authority(certificate))
-            .flat_map(urls)
-        {
+        self.add_up_to(POINTS_MAX, certificates);
+    }
+
+    /// Adds the distribution points named in the trust store.
+    pub(crate) fn add_trust_store(&self, certificates: &[CertificateDer<'_>]) {
+        self.add_up_to(POINTS_OF_TRUST_STORE_MAX, certificates);
+    }
+
+    fn add_up_to<'a>(&self, points_max: usize, certificates: impl IntoIterator<Item = &'a CertificateDer<'a>>) {
+        let mut named = Vec::new();
+        for certificate in certificates {
+            self.add_authority(certificate);
+            named.extend(urls(certificate));
+        }
+        for url in named {
             let mut known = self.known.lock();
             if known.contains_key(&url) {
                 continue;
             }
-            if known.len() >= POINTS_MAX {
+            if known.len() >= points_max {
                 tracing::warn!(url, "too many CRL distribution points; ignoring this one");
                 return;
             }
@@ -86,8 +115,7 @@ impl Points {
     }
 
     fn add_authority(&self, certificate: &CertificateDer<'_>) {
-        // Keep only CA certificates that the TLS library can use to verify signatures, which rules out X.509 version 1.
-        if !plain_form::may_issue(certificate) || EndEntityCert::try_from(certificate).is_err() {
+        if !plain_form::may_issue(certificate) {
             return;
         }
         let certificate = certificate.clone().into_owned();
@@ -102,9 +130,11 @@ impl Points {
         known.values().filter_map(|point| point.list.clone()).collect()
     }
 
-    /// Waits until a new distribution point is added.
-    pub(crate) async fn added(&self) {
-        self.added.notified().await;
+    /// Waits until a download is due, which a new distribution point is at once.
+    pub(crate) async fn due(&self) {
+        let next = self.known.lock().values().map(|point| point.due).min();
+        let left = next.map_or(REFRESH, |next| next.saturating_duration_since(Instant::now()));
+        let _ = timeout(left, self.added.notified()).await;
     }
 
     /// Downloads the revocation lists from all distribution points when a TLS context is created. Gives up after
@@ -124,7 +154,11 @@ impl Points {
         let now = Instant::now();
         let mut downloads = JoinSet::new();
         for (url, point) in self.known.lock().iter().filter(|(_, point)| point.due <= now) {
-            let (url, last_modified) = (url.clone(), point.last_modified.clone());
+            // `Last-Modified` counts whole seconds and can miss a replacement, which must not happen near the end.
+            let has_time = point
+                .expires()
+                .is_none_or(|expires| expires > SystemTime::now() + RETRY);
+            let (url, last_modified) = (url.clone(), point.last_modified.clone().filter(|_| has_time));
             downloads.spawn(async move {
                 let answer = timeout(DOWNLOAD_MAX, fetch::get(&url, last_modified.as_deref())).await;
                 (
@@ -162,13 +196,13 @@ impl Points {
                     point.list = Some(Arc::new(list));
                     point.last_modified = last_modified;
                 }
-                point.due = Instant::now() + REFRESH;
+                point.due = Instant::now() + pause(REFRESH, point.expires(), SystemTime::now());
                 if std::mem::take(&mut point.is_failing) {
                     tracing::info!(url, "the revocation list can be downloaded again");
                 }
             }
             Err(reason) => {
-                point.due = Instant::now() + RETRY;
+                point.due = Instant::now() + pause(RETRY, point.expires(), SystemTime::now());
                 if !std::mem::replace(&mut point.is_failing, true) {
                     tracing::warn!(
                         url,
@@ -208,4 +242,16 @@ fn urls(certificate: &CertificateDer<'_>) -> Vec<String> {
 pub(super) fn is_for_http(url: &str) -> bool {
     let scheme = url.get(.."http://".len());
     url.len() <= URL_BYTES_MAX && scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case("http://"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn downloads_are_most_frequent_around_the_end_of_a_list() {
+        let at = |seconds| SystemTime::UNIX_EPOCH + Duration::from_secs(seconds);
+        let pauses = [0, 800, 990, 1000, 1020, 9000].map(|now| pause(REFRESH, Some(at(1000)), at(now)).as_secs());
+        assert_eq!(pauses, [300, 100, 5, 1, 5, 30]);
+    }
 }

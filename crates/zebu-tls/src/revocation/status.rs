@@ -10,6 +10,7 @@ use sha1::{Digest, Sha1};
 use webpki::{EndEntityCert, KeyUsage};
 
 use super::rsa_sha1::RSA_SHA_1;
+use crate::signatures;
 
 /// Maximum tolerated clock skew between this machine and a responder. Source: `MAX_CLOCK_SKEW` in the JDK's
 /// `OCSPResponse`.
@@ -25,7 +26,7 @@ const OCSP_SIGNING: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 9];
 
 /// `CertID`: identifies a certificate by its issuer and serial number.
 #[derive(Clone, Debug, PartialEq, Eq, Sequence)]
-pub(super) struct CertificateId {
+pub(crate) struct CertificateId {
     algorithm: Any,
     issuer_name: OctetString,
     issuer_key: OctetString,
@@ -35,7 +36,7 @@ pub(super) struct CertificateId {
 impl CertificateId {
     /// Builds the OCSP identifier (`CertID`) for `certificate`. `issuer` is the certificate of the CA that issued it.
     /// Returns `None` if either certificate cannot be parsed.
-    pub(super) fn new(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Option<Self> {
+    pub(crate) fn new(certificate: &CertificateDer<'_>, issuer: &CertificateDer<'_>) -> Option<Self> {
         let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
         let (_, issuer) = x509_parser::parse_x509_certificate(issuer).ok()?;
         let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).ok();
@@ -156,7 +157,7 @@ pub(super) enum Standing {
 
 /// A certificate's revocation status, from an OCSP response signed by or on behalf of its CA.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Status {
+pub(crate) struct Status {
     pub(super) standing: Standing,
     /// When the status was known to be correct, as time since the Unix epoch.
     pub(super) issued: Duration,
@@ -167,7 +168,7 @@ pub(super) struct Status {
 impl Status {
     /// Parses the OCSP response for the certificate `id`, issued by `issuer`. If the response is not accepted, returns
     /// the reason.
-    pub(super) fn read(
+    pub(crate) fn read(
         response: &[u8],
         id: &CertificateId,
         issuer: &CertificateDer<'_>,
@@ -260,11 +261,8 @@ impl Signed {
         let (Ok(content), Some(signature)) = (self.answers.to_der(), self.signature.as_bytes()) else {
             return false;
         };
-        let Ok(certificate) = EndEntityCert::try_from(certificate) else {
-            return false;
-        };
-        self.verifiers(algorithms)
-            .any(|algorithm| certificate.verify_signature(algorithm, &content, signature).is_ok())
+        x509_parser::parse_x509_certificate(certificate)
+            .is_ok_and(|(_, signer)| signatures::verify(&signer, self.verifiers(algorithms), &content, signature))
     }
 
     /// Returns whether signatures with this algorithm are accepted.

@@ -1,5 +1,6 @@
-//! Selects a private key and its certificate chain from a key store.
+//! Finds the certificate chain of each private key in a key store.
 
+use std::cmp::Reverse;
 use std::time::SystemTime;
 
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
@@ -11,23 +12,15 @@ use x509_parser::x509::SubjectPublicKeyInfo;
 use zebu_proto::Secret;
 
 use super::{Contents, KeyForm, KeyMaterial, Problem, SealedKey};
-use crate::validity::{Lifetime, Validity};
+use crate::validity::Validity;
+use crate::{name_constraints, signatures};
 
 /// Maximum length of the certificate chain sent to peers. OpenSSL and the JDK reject longer chains.
 const CHAIN_LENGTH_MAX: usize = 10;
 
-/// A private key and its certificate.
-struct Pair {
-    key: PrivateKeyDer<'static>,
-    /// Index of the key in the store.
-    at: usize,
-    /// Index of the certificate in the store.
-    leaf: usize,
-    validity: Validity,
-}
-
-/// Chooses the first key whose certificate is valid now, or else the first key that has a certificate.
-pub(super) fn choose(contents: &Contents, password: &Secret, now: SystemTime) -> Result<KeyMaterial, Problem> {
+/// Returns each certificate that has a usable key, with that key and its chain. The result is not empty, and has the
+/// order of the keys in the store, except that certificates which are not valid now come last.
+pub(super) fn keys(contents: &Contents, password: &Secret, now: SystemTime) -> Result<Vec<KeyMaterial>, Problem> {
     if contents.certificates.is_empty() && !contents.keys.is_empty() {
         return Err(Problem::NoCertificate);
     }
@@ -37,54 +30,44 @@ pub(super) fn choose(contents: &Contents, password: &Secret, now: SystemTime) ->
         certificates.push(parsed.1);
     }
 
-    let (mut outdated, mut problem) = (None, None);
-    let valid =
-        contents
-            .keys
-            .iter()
-            .enumerate()
-            .find_map(|(at, key)| match pair(at, key, &certificates, password, now) {
-                Ok(pair) if is_valid(pair.validity, now) => Some(pair),
-                Ok(pair) => {
-                    outdated.get_or_insert(pair);
-                    None
-                }
-                Err(error) => {
-                    problem.get_or_insert(error);
-                    None
-                }
+    let (mut keys, mut problem) = (Vec::<KeyMaterial>::new(), None);
+    let der = |index: usize| &contents.certificates[index].der;
+    for (at, sealed) in contents.keys.iter().enumerate() {
+        let (key, leaves) = match open(sealed, &certificates, password) {
+            Ok(opened) => opened,
+            Err(error) => {
+                problem.get_or_insert(error);
+                continue;
+            }
+        };
+        for leaf in leaves {
+            if keys.iter().any(|known| known.chain.first() == Some(der(leaf))) {
+                continue;
+            }
+            let others = contents.keys.iter().enumerate().filter(|(index, _)| *index != at);
+            keys.push(KeyMaterial {
+                key: key.clone_key(),
+                chain: chain(leaf, &certificates, now).into_iter().map(der).cloned().collect(),
+                validity: certificates[leaf].validity().into(),
+                name: sealed.name.clone(),
+                unused: others.map(|(_, other)| other.name.clone()).collect(),
+                has_unused_password: matches!(sealed.form, KeyForm::PlainPem(_)) && !password.is_empty(),
             });
-    let Some(pair) = valid.or(outdated) else {
-        return Err(problem.unwrap_or(Problem::NoKey));
-    };
-    let names = contents.keys.iter().map(|key| key.name.clone());
-    let chain = chain(pair.leaf, &certificates);
-    let is_plain = matches!(contents.keys[pair.at].form, KeyForm::PlainPem(_));
-    Ok(KeyMaterial {
-        has_unused_password: is_plain && !password.is_empty(),
-        key: pair.key,
-        chain: chain
-            .into_iter()
-            .map(|index| contents.certificates[index].der.clone())
-            .collect(),
-        validity: pair.validity,
-        name: contents.keys[pair.at].name.clone(),
-        unused: names
-            .enumerate()
-            .filter(|(index, _)| *index != pair.at)
-            .map(|(_, name)| name)
-            .collect(),
-    })
+        }
+    }
+    keys.sort_by_key(|key| !key.validity.includes(now));
+    match keys.is_empty() {
+        true => Err(problem.unwrap_or(Problem::NoKey)),
+        false => Ok(keys),
+    }
 }
 
-/// Decrypts a key and finds its certificate. If several certificates match, prefers the first one that is valid now.
-fn pair(
-    at: usize,
+/// Decrypts a key, and returns it with the indexes of its certificates.
+fn open(
     key: &SealedKey,
     certificates: &[X509Certificate<'_>],
     password: &Secret,
-    now: SystemTime,
-) -> Result<Pair, Problem> {
+) -> Result<(PrivateKeyDer<'static>, Vec<usize>), Problem> {
     let opened = key.open(password)?;
     let unusable = || Problem::UnusableKey(key.name.clone());
     let signing_key = any_supported_type(&opened).map_err(|_| unusable())?;
@@ -98,35 +81,47 @@ fn pair(
     let matching: Vec<_> = (0..certificates.len())
         .filter(|index| own(&certificates[*index]))
         .collect();
-    let validity = |index: usize| Validity::from(certificates[index].validity());
-    let valid = matching.iter().find(|index| is_valid(validity(**index), now));
-    let leaf = *valid
-        .or(matching.first())
-        .ok_or_else(|| Problem::NotTogether(key.name.clone()))?;
-    Ok(Pair {
-        key: opened,
-        at,
-        leaf,
-        validity: validity(leaf),
-    })
-}
-
-fn is_valid(validity: Validity, now: SystemTime) -> bool {
-    matches!(validity.at(now), Lifetime::Valid | Lifetime::EndsSoon { .. })
+    match matching.is_empty() {
+        true => Err(Problem::NotTogether(key.name.clone())),
+        false => Ok((opened, matching)),
+    }
 }
 
 /// Returns the certificate indexes that make up a chain: `leaf`, then its issuer, and so on.
-fn chain(leaf: usize, certificates: &[X509Certificate<'_>]) -> Vec<usize> {
+fn chain(leaf: usize, certificates: &[X509Certificate<'_>], now: SystemTime) -> Vec<usize> {
     let mut chain = vec![leaf];
     let mut last = leaf;
     while chain.len() < CHAIN_LENGTH_MAX && !names_itself(&certificates[last]) {
-        let issuer = (0..certificates.len())
-            .find(|index| !chain.contains(index) && has_issued(&certificates[*index], &certificates[last]));
-        let Some(issuer) = issuer else { break };
+        let candidates = certificates.iter().enumerate();
+        let candidates =
+            candidates.filter(|(index, issuer)| !chain.contains(index) && has_issued(issuer, &certificates[last]));
+        let Some(issuer) = best_issuer(&candidates.collect::<Vec<_>>(), &certificates[last], now) else {
+            break;
+        };
         chain.push(issuer);
         last = issuer;
     }
     chain
+}
+
+/// Chooses among the certificates of an authority, each given with its index. Bundles often keep the old certificate
+/// beside the renewed one.
+fn best_issuer(
+    candidates: &[(usize, &X509Certificate<'_>)],
+    issued: &X509Certificate<'_>,
+    now: SystemTime,
+) -> Option<usize> {
+    let flaws = |issuer: &X509Certificate<'_>| {
+        (
+            !signatures::has_signed(issuer, issued),
+            !Validity::from(issuer.validity()).includes(now),
+        )
+    };
+    let (_, first) = candidates.iter().min_by_key(|(_, issuer)| flaws(issuer))?;
+    // A longer life is no reason to change to a certificate from another root, which peers may not trust.
+    let renewals = candidates.iter().filter(|(_, other)| other.issuer() == first.issuer());
+    let best = renewals.min_by_key(|(_, issuer)| (flaws(issuer), Reverse(issuer.validity().not_after)));
+    best.map(|(index, _)| *index)
 }
 
 fn names_itself(certificate: &X509Certificate<'_>) -> bool {
@@ -151,6 +146,6 @@ fn has_issued(issuer: &X509Certificate<'_>, certificate: &X509Certificate<'_>) -
             ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
             _ => None,
         });
-    issuer.subject().as_raw() == certificate.issuer().as_raw()
+    name_constraints::is_same_name(issuer.subject(), certificate.issuer())
         && own.zip(wanted).is_none_or(|(own, wanted)| own == wanted)
 }

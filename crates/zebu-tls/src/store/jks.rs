@@ -27,15 +27,12 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<Contents, Problem
         reader.entry(version, &mut contents)?;
     }
     let body = &bytes[..bytes.len() - reader.0.len()];
-    match reader.0.len() {
-        HASH_BYTES => {}
-        0..HASH_BYTES => return Err(Problem::Truncated),
-        _ => return Err(Problem::Damaged("there are bytes after its end")),
-    }
+    // As in Java, anything after the checksum is ignored, such as a line end that a template has added.
+    let checksum = reader.take(HASH_BYTES)?;
     if password.is_empty() {
         return Err(Problem::PasswordMissing);
     }
-    match hash(&[&utf16(password), WHITENER, body]) == reader.0 {
+    match hash(&[&utf16(password), WHITENER, body]) == checksum {
         true => Ok(contents),
         false => Err(Problem::WrongPassword),
     }

@@ -5,7 +5,6 @@
 //! older RSA and elliptic-curve key formats.
 
 mod chain;
-mod der;
 mod error;
 mod jks;
 mod pem;
@@ -17,7 +16,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use zebu_proto::Secret;
+use zebu_proto::{Secret, text};
 
 pub use self::error::{Problem, StoreError};
 use crate::settings::{Password, StoreFile, StoreFormat};
@@ -37,7 +36,7 @@ pub struct KeyMaterial {
     pub validity: Validity,
     /// The key's name in the store.
     pub name: String,
-    /// Names of the store's other, unused private keys.
+    /// Names of the store's other private keys.
     pub unused: Vec<String>,
     /// Whether a password is configured even though the key is in an unencrypted PEM file.
     pub has_unused_password: bool,
@@ -50,9 +49,14 @@ impl StoreFile {
     /// # Errors
     /// If the file or its password cannot be read, or the file has no usable key with a certificate.
     pub fn load_key(&self) -> Result<KeyMaterial, StoreError> {
+        Ok(self.load_keys()?.swap_remove(0))
+    }
+
+    /// Reads all usable private keys, at least one. Those with a certificate that is valid now come first.
+    pub(crate) fn load_keys(&self) -> Result<Vec<KeyMaterial>, StoreError> {
         let password = self.password.read()?;
         self.contents(&password)
-            .and_then(|contents| chain::choose(&contents, &password, SystemTime::now()))
+            .and_then(|contents| chain::keys(&contents, &password, SystemTime::now()))
             .map_err(StoreError::at(&self.path))
     }
 
@@ -114,11 +118,11 @@ impl Password {
             Self::Given(password) => Ok(password.clone()),
             Self::File(path) => {
                 let bytes = read(path).map_err(StoreError::at(path))?;
-                let text = String::from_utf8(bytes).map_err(|_| StoreError::at(path)(Problem::PasswordNotText))?;
-                Ok(text
-                    .trim_start_matches('\u{feff}')
-                    .trim_end_matches(['\r', '\n'])
-                    .into())
+                let text = text::decode(&bytes);
+                match text.contains('\0') {
+                    true => Err(StoreError::at(path)(Problem::PasswordNotText)),
+                    false => Ok(text.trim_end_matches('\n').into()),
+                }
             }
         }
     }
@@ -187,8 +191,8 @@ impl SealedKey {
 }
 
 const OLD_ENCRYPTION: Problem = Problem::Unsupported {
-    what: "the encryption of the PEM key",
-    remedy: "openssl pkcs8 -topk8 -in FILE -out KEY.pem",
+    what: "the encryption of the PEM key (RC4, single DES, OpenSSL's traditional format, or a rare algorithm)",
+    remedy: "openssl pkcs8 -topk8 -provider legacy -provider default -in FILE -out KEY.pem",
 };
 
 fn authorities(contents: Contents) -> Result<Vec<CertificateDer<'static>>, Problem> {

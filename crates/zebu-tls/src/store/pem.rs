@@ -2,6 +2,7 @@
 
 use rustls::pki_types::{PrivateKeyDer, PrivatePkcs1KeyDer, PrivatePkcs8KeyDer, PrivateSec1KeyDer};
 use x509_parser::asn1_rs::{Any, FromDer};
+use zebu_proto::text;
 
 use super::{Certificate, Contents, KeyForm, Problem, SealedKey};
 
@@ -10,10 +11,12 @@ const BEGIN: &[u8] = b"-----BEGIN ";
 const OLD_ENCRYPTION: &[u8] = b"Proc-Type:";
 
 pub(super) fn is_pem(bytes: &[u8]) -> bool {
-    count(bytes, BEGIN) > 0
+    count(text::decode(bytes).as_bytes(), BEGIN) > 0
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<Contents, Problem> {
+    let text = text::decode(bytes);
+    let bytes = text.as_bytes();
     // Do not pass on the parser's errors, because they may quote lines of a private key.
     let damaged = |_| Problem::Damaged("a PEM block is not base64 text between a BEGIN line and its END line");
     let blocks = if count(bytes, OLD_ENCRYPTION) > 0 {
@@ -66,7 +69,7 @@ fn without_trust_settings(mut der: Vec<u8>) -> Vec<u8> {
 
 /// Removes empty lines, which the parser would mistake for the end of the headers.
 fn without_empty_lines(bytes: &[u8]) -> Vec<u8> {
-    let lines = bytes.split(|byte| matches!(byte, b'\r' | b'\n'));
+    let lines = bytes.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii);
     let lines: Vec<_> = lines.filter(|line| !line.is_empty()).collect();
     lines.join(&b'\n')
 }

@@ -200,7 +200,7 @@ fn password_file_may_end_with_line_ends() {
     }
     fs::write(&file, "changeit ").unwrap();
     assert!(matches!(store.load_key().unwrap_err().problem, Problem::WrongPassword));
-    fs::write(&file, b"\xff\xfe").unwrap();
+    fs::write(&file, b"\x01\0\0\0\0\x02\x03").unwrap();
     assert!(matches!(
         store.load_key().unwrap_err().problem,
         Problem::PasswordNotText
@@ -209,6 +209,91 @@ fn password_file_may_end_with_line_ends() {
     let error = store.load_key().unwrap_err();
     assert!(matches!(error.problem, Problem::Io(_)));
     assert_eq!(error.path, file);
+}
+
+#[test]
+fn pem_and_password_files_may_have_other_encodings() {
+    let folder = tempfile::tempdir().unwrap();
+    let (key, password) = (folder.path().join("key"), folder.path().join("password"));
+    let store = StoreFile {
+        password: Password::File(password.clone()),
+        ..store_at(key.clone(), "")
+    };
+    let text = format!(
+        "Schl\u{fc}ssel\n{}",
+        fs::read_to_string(path("pbes2-aes256.pem")).unwrap()
+    );
+    let encodings: [fn(&str) -> Vec<u8>; 3] = [
+        |text| {
+            [0xfeff]
+                .into_iter()
+                .chain(text.encode_utf16())
+                .flat_map(u16::to_le_bytes)
+                .collect()
+        },
+        |text| {
+            [0xfeff]
+                .into_iter()
+                .chain(text.encode_utf16())
+                .flat_map(u16::to_be_bytes)
+                .collect()
+        },
+        |text| text.chars().map(|letter| u8::try_from(letter).unwrap()).collect(),
+    ];
+    for encode in encodings {
+        for end in ["\r\n", "\r"] {
+            fs::write(&key, encode(&text.replace('\n', end))).unwrap();
+            fs::write(&password, encode(&format!("{PASSWORD}{end}"))).unwrap();
+            assert_eq!(subjects(&store.load_key().unwrap().chain), EC);
+        }
+    }
+}
+
+#[test]
+fn binary_stores_may_end_with_a_line_end() {
+    let folder = tempfile::tempdir().unwrap();
+    for name in ["openssl.p12", "keytool.jks"] {
+        let file = folder.path().join(name);
+        fs::write(&file, [&fs::read(path(name)).unwrap()[..], b"\r\n"].concat()).unwrap();
+        assert_eq!(subjects(&store_at(file, PASSWORD).load_key().unwrap().chain), RSA);
+    }
+}
+
+#[test]
+fn stores_with_indefinite_lengths_are_read() {
+    for name in ["recipes/bouncy-castle.p12", "recipes/nss.p12"] {
+        assert_eq!(fs::read(path(name)).unwrap()[..2], [0x30, 0x80]);
+        assert_eq!(chain(name, PASSWORD), ["CN=p256"]);
+    }
+}
+
+#[test]
+fn damage_to_a_store_with_indefinite_lengths_is_noticed() {
+    let folder = tempfile::tempdir().unwrap();
+    let problem = |bytes: &[u8]| {
+        fs::write(folder.path().join("store"), bytes).unwrap();
+        store_at(folder.path().join("store"), PASSWORD)
+            .load_key()
+            .unwrap_err()
+            .problem
+    };
+    let mut bytes = fs::read(path("recipes/bouncy-castle.p12")).unwrap();
+    assert!(matches!(problem(&bytes[..bytes.len() / 2]), Problem::Truncated));
+    // Only the checksum protects the name of the key.
+    let name = bytes.windows(5).position(|window| window == b"o\0w\0n").unwrap();
+    bytes[name] = b'a';
+    assert!(matches!(problem(&bytes), Problem::WrongPassword));
+}
+
+#[test]
+fn broken_ciphers_are_refused_with_a_remedy() {
+    for name in ["recipes/rc4.p12", "recipes/des.p12"] {
+        let text = refusal(&store(name, PASSWORD));
+        assert!(
+            text.contains("RC4, single DES") && text.contains("keytool -importkeystore"),
+            "{text}"
+        );
+    }
 }
 
 #[test]
