@@ -114,12 +114,16 @@ impl ClientPorts {
 fn try_answer(mut socket: &TcpStream, allowed: &FourLetterWords) -> bool {
     // Also read any bytes after the four-letter word. Closing a socket that has unread input resets the connection, and
     // the client could then lose the response.
-    let mut received = [0; 64];
+    let mut received = [0; 512];
     let read = socket.set_nonblocking(true).and_then(|()| socket.read(&mut received));
     let word = match read {
         Err(error) if error.kind() == ErrorKind::WouldBlock => return false,
         _ => received.first_chunk().and_then(|bytes| Word::from_bytes(*bytes)),
     };
+    // `zebu health startup` asks this first. No four-letter word tells a server that loads from one without a quorum.
+    if received.starts_with(b"GET /startupz ") {
+        let _ = socket.write_all(b"HTTP/1.0 503 Service Unavailable\r\n\r\nnot started: the data is being loaded\n");
+    }
     if let Some(answer) = word.and_then(|word| words::answer_while_loading(word, allowed)) {
         // The socket is non-blocking, but this write needs no retry: the whole response fits in a new socket's send
         // buffer.
@@ -161,6 +165,18 @@ mod tests {
 
     use super::*;
     use crate::stalled_tests::support::{Client, Handshake, connect, word};
+
+    #[test]
+    fn startup_probe_fails_while_the_data_is_loaded() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let mut probe = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        probe.write_all(b"GET /startupz HTTP/1.0\r\n\r\n").unwrap();
+        let (socket, _) = listener.accept().unwrap();
+        socket.peek(&mut [0]).unwrap();
+        assert!(try_answer(&socket, &FourLetterWords::all()));
+        drop(socket);
+        assert!(std::io::read_to_string(probe).unwrap().starts_with("HTTP/1.0 503 "));
+    }
 
     /// A standalone server must respond to health checks while it loads its data. Otherwise, if the tree is large, a
     /// supervisor could keep restarting the server before it finishes loading.
