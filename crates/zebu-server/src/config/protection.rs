@@ -175,10 +175,36 @@ impl Draft {
     /// Returns an error if an enabled security feature needs a file that is not configured, or if the two client ports
     /// conflict. Adds notices for security settings that have no effect.
     pub(super) fn check_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
-        self.check_files(settings)?;
         self.check_client_ports(settings)?;
+        self.close_port_without_key(settings);
+        self.check_files(settings)?;
         self.report_details(settings);
         Ok(())
+    }
+
+    /// Leaves `secureClientPort` closed if there is no key store and clients can use the plain port. Charts and roles
+    /// set this port even with TLS turned off, and Java ZooKeeper then serves the plain port.
+    fn close_port_without_key(&mut self, settings: &Settings) {
+        let config = &mut self.config;
+        let needs_tls =
+            config.client.is_none() || config.auth.enforced_schemes.as_deref() == Some(&["x509".to_owned()]);
+        if needs_tls || config.client_tls.settings.key_store.is_some() {
+            return;
+        }
+        let Some(closed) = config.secure_client.take() else {
+            return;
+        };
+        // ACLs may still have the scheme, as on Java members with the same file.
+        config.auth.x509_scheme = true;
+        let key = "secureClientPort";
+        let kind = NoticeKind::Corrected {
+            key,
+            value: closed.port.to_string(),
+            used: "only clientPort".to_owned(),
+            why: "the port for TLS stays closed without a key store; set ssl.keyStore.location to open it",
+        };
+        let place = self.place_of_protection(settings, key);
+        self.notices.push(Notice::new(&place, kind));
     }
 
     /// Checks that the two client ports are different.

@@ -83,9 +83,9 @@ impl TlsDraft {
 
     /// Returns how a server treats a peer certificate that does not match the peer's host name.
     ///
-    /// zebu rejects such a certificate only if `hostnameVerification=true` or `fips-mode=false` is set. The default is
-    /// lenient because many existing ensembles have mismatched certificates: Java ZooKeeper does not verify host names
-    /// unless `fips-mode=false` is set.
+    /// Without `hostnameVerification` or `fips-mode=false`, the server's own certificate decides: see
+    /// [`zebu_tls::TlsContext::host_names`]. Java ZooKeeper 3.8 and 3.9.6 verify host names by default, but 3.9.5 does
+    /// not, so there are ensembles whose certificates do not match.
     pub(super) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
         let is_enforced = self
             .verifies_servers

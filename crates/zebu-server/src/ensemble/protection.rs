@@ -9,6 +9,8 @@
 //! | true | true | TLS | both |
 //! | true | false | TLS | TLS |
 
+mod host_names;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
 use zebu_tls::{Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_tls};
 
+use self::host_names::{Newcomers, own_hosts};
 use super::authentication::{Authentication, AuthenticationError, Unauthenticated};
 use super::background::BackgroundRuntime;
 use super::callers::{CallerKind, KnownFaults};
@@ -53,6 +56,8 @@ pub(crate) struct Protection {
 struct Tls {
     context: Arc<TlsContext>,
     greeter: Greeter,
+    own_hosts: Vec<String>,
+    newcomers: Newcomers,
     /// Whether this server uses TLS on outgoing connections.
     dials: bool,
     accepts_plain_text: bool,
@@ -146,9 +151,29 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
     if !tls.accepts_tls() || lacks_key {
         return Ok(None);
     }
-    TlsContext::new(tls.settings.clone(), Use::Both)
-        .map(Some)
-        .map_err(|error| StartError::Config(format!("TLS between servers (sslQuorum): {error}")))
+    let context = TlsContext::new(tls.settings.clone(), Use::Both)
+        .map_err(|error| StartError::Config(format!("TLS between servers (sslQuorum): {error}")))?
+        .with_own_hosts(own_hosts(config));
+    let names = context.host_names();
+    if config.is_distributed() && [names.of_servers, names.of_clients].contains(&Mismatch::Logged) {
+        tracing::warn!(
+            "servers with a certificate for another host are accepted, because this server's own certificate does not fit its server.N line; issue certificates that name their servers, and set ssl.quorum.hostnameVerification=true"
+        );
+    }
+    Ok(Some(context))
+}
+
+/// Adds the remedy to an error about a certificate for another name.
+fn with_remedy(error: TlsError) -> TlsError {
+    match error.is_other_name() {
+        true => TlsError::Handshake(io::Error::new(
+            io::ErrorKind::InvalidData,
+            format!(
+                "{error}; give that server a certificate with its name, or set ssl.quorum.hostnameVerification=false"
+            ),
+        )),
+        false => error,
+    }
 }
 
 fn unusable_sasl(error: &AuthenticationError) -> StartError {
@@ -165,6 +190,8 @@ impl Protection {
             Some(context) => Some(Arc::new(Tls {
                 greeter: Greeter::start(context.clone())?,
                 context,
+                own_hosts: own_hosts(config),
+                newcomers: Newcomers::default(),
                 dials: config.ensemble.tls.enabled,
                 accepts_plain_text: config.ensemble.tls.accepts_plain_text(),
                 detection_max: Duration::from_millis(config.ensemble.tls.detection_timeout_ms.into()),
@@ -271,8 +298,8 @@ impl Protection {
     /// Checks the peer's claim to be server `sid`: its certificate must name one of that server's `hosts`.
     ///
     /// If `sid` is not in the configuration, `hosts` is empty, and the certificate must contain the peer's IP address
-    /// instead. Unlike Java ZooKeeper (`ssl.quorum.allowReverseDnsLookup`), zebu never accepts a name found by reverse
-    /// DNS lookup, because an attacker who controls DNS could choose that name.
+    /// instead. If the settings do not demand the check, the DNS name of that address is enough, as in Java ZooKeeper
+    /// (`ssl.quorum.allowReverseDnsLookup`), and so is a certificate that is also valid for this server.
     ///
     /// # Errors
     /// If the name does not match and the settings require a match. The caller must then close the connection. If the
@@ -288,13 +315,23 @@ impl Protection {
         let (Some(certificate), Some(tls)) = (certificate, &self.tls) else {
             return Ok(());
         };
-        let address = peer.ip().to_canonical().to_string();
-        let names: Vec<String> = hosts.chain([address]).collect();
-        match (
-            certificate.check_names(&names, Mismatch::Refused),
-            tls.context.settings().host_names.of_clients,
-        ) {
-            (Err(error), Mismatch::Refused) => return Err(error),
+        let address = peer.ip().to_canonical();
+        let mut names: Vec<String> = hosts.collect();
+        let set = tls.context.settings().host_names.of_clients;
+        let in_force = match tls.context.is_own(certificate) {
+            true => set,
+            false => tls.context.host_names().of_clients,
+        };
+        let is_strict_by_default = in_force != set;
+        if names.is_empty() && is_strict_by_default {
+            if certificate.check_names(&tls.own_hosts, Mismatch::Refused).is_ok() {
+                return Ok(());
+            }
+            names.extend(tls.newcomers.name(address, &tls.greeter.0));
+        }
+        names.push(address.to_string());
+        match (certificate.check_names(&names, Mismatch::Refused), in_force) {
+            (Err(error), Mismatch::Refused) => return Err(with_remedy(error)),
             (Err(error), Mismatch::Logged) if faults.remember(peer.ip(), "name", Instant::now()) => {
                 tracing::warn!(%sid, %peer, %error, "accepted a server, although its certificate does not name it; ssl.quorum.hostnameVerification=true refuses such certificates");
             }
@@ -322,7 +359,7 @@ impl Protection {
         let limit = self.leader_answer_max.unwrap_or(HANDSHAKE_MAX);
         match timeout(limit, tls.context.connect(socket, &names)).await {
             Ok(Ok((stream, _))) => Ok(Transport::Tls(Box::new(stream))),
-            Ok(Err(error)) => Err(io::Error::new(kind(&error), error)),
+            Ok(Err(error)) => Err(io::Error::new(kind(&error), with_remedy(error))),
             Err(_) => Err(io::Error::new(io::ErrorKind::TimedOut, Unprotected::Slow(limit))),
         }
     }

@@ -207,6 +207,81 @@ async fn certificate_that_does_not_name_its_server_is_logged_once_or_refused() {
     check(&strict, "zoo1").unwrap_err();
 }
 
+/// Returns the protection of server 1, whose `server.N` line has the host `own`. Nothing is set about host names.
+fn member(files: &Issued, own: &str) -> Protection {
+    protection(|config| {
+        files.apply(&mut config.ensemble.tls.settings);
+        config.ensemble.tls.enabled = true;
+        config.server_id = Some(Sid(1));
+        config
+            .ensemble
+            .membership
+            .add("server.1", &format!("{own}:1:2"))
+            .unwrap();
+        config.ensemble.membership.add("server.2", "zoo2:1:2").unwrap();
+    })
+}
+
+#[tokio::test]
+async fn server_whose_certificate_fits_its_line_demands_the_same_of_others() {
+    let authority = Authority::new();
+    let other = authority.issue("elsewhere");
+    let (presented, other) = (certificate(&other).await, tls(&other, true, false));
+    let (peer, faults) = ("127.0.0.1:1".parse().unwrap(), KnownFaults::default());
+    let log = CapturedLog::default();
+    let _capturing = tracing::subscriber::set_default(log.clone());
+    for (issued_for, line, is_strict) in [
+        ("zoo1", "zoo1", true),
+        ("zoo1", "zoo1.", true),
+        ("shared", "zoo1", false),
+        ("zoo1", "0.0.0.0", false),
+        ("localhost", "localhost", false),
+    ] {
+        log.take();
+        let own = member(&authority.issue(issued_for), line);
+        assert_eq!(
+            log.take().contains("ssl.quorum.hostnameVerification"),
+            !is_strict,
+            "{line}"
+        );
+        let checked = own.check_name(Some(&presented), Sid(2), peer, ["zoo2".to_owned()].into_iter(), &faults);
+        assert_eq!(checked.is_err(), is_strict, "{issued_for} {line}");
+        assert_eq!(
+            pass_message(&own, &other).await.is_err(),
+            is_strict,
+            "{issued_for} {line}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn key_store_of_one_server_may_be_copied_to_all() {
+    let authority = Authority::new();
+    let files = authority.issue("zoo1");
+    let (own, presented) = (member(&files, "zoo1"), certificate(&files).await);
+    assert_eq!(pass_message(&own, &tls(&files, true, false)).await.unwrap(), MESSAGE);
+    let (peer, hosts) = ("127.0.0.1:1".parse().unwrap(), ["zoo2".to_owned()].into_iter());
+    own.check_name(Some(&presented), Sid(2), peer, hosts, &KnownFaults::default())
+        .unwrap();
+}
+
+#[tokio::test]
+async fn server_without_a_line_is_admitted_by_the_name_of_its_address() {
+    let authority = Authority::new();
+    let own = member(&authority.issue("zoo1"), "zoo1");
+    let (peer, faults) = (std::net::SocketAddr::from(([127, 0, 0, 1], 1)), KnownFaults::default());
+    let check = |presented| own.check_name(Some(presented), Sid(9), peer, std::iter::empty(), &faults);
+    let named = certificate(&authority.issue(&dns_lookup::lookup_addr(&peer.ip()).unwrap())).await;
+    let stranger = certificate(&authority.issue("elsewhere")).await;
+    crate::stalled_tests::support::until("the name is known", || check(&named).is_ok());
+    assert!(
+        check(&stranger)
+            .unwrap_err()
+            .to_string()
+            .contains("ssl.quorum.hostnameVerification")
+    );
+}
+
 /// Returns settings with SASL enabled, using `password` for both outgoing and incoming connections.
 ///
 /// - `by_learners`: whether this server authenticates itself when it connects (`learnerRequireSasl`).

@@ -123,6 +123,23 @@ fn protection_without_its_files_is_refused() {
 }
 
 #[test]
+fn secure_port_without_a_key_store_stays_closed_beside_a_plain_port() {
+    let notices = load_with("secureClientPort=2281", |file| {
+        let (config, notices) = Config::load(Some(file), &SystemProperties::default())?;
+        assert!(config.client.is_some() && config.secure_client.is_none());
+        let warnings = notices.iter().filter(|notice| notice.level() == Level::Warning);
+        Ok(warnings.map(ToString::to_string).collect())
+    });
+    assert!(notices.unwrap().concat().contains("stays closed without a key store"));
+    let only_certificates = "secureClientPort=2281\nenforce.auth.enabled=true\nenforce.auth.schemes=x509";
+    assert!(
+        member(only_certificates)
+            .unwrap_err()
+            .contains("needs ssl.keyStore.location")
+    );
+}
+
+#[test]
 fn ports_for_clients_must_differ() {
     let key = "ssl.keyStore.location=/k\nssl.clientAuth=none";
     let refusal = "zoo.cfg:1: secureClientPort needs a port other than clientPort, which accepts both with client.portUnification=true";

@@ -178,7 +178,7 @@ fn member_with_a_foreign_certificate_cannot_join_and_the_others_serve() {
 }
 
 #[test]
-fn names_in_certificates_are_checked_only_if_asked_for() {
+fn ensemble_serves_if_no_certificate_names_its_server_or_if_all_do() {
     let authority = Authority::new();
     let mut members = Members::start(2, encrypt(&authority.issue("another-name")));
     pass_a_write(&members, 1, 2, "/with-another-name");
