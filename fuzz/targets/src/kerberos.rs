@@ -74,7 +74,7 @@ pub fn run(bytes: &[u8]) {
             login.map(|_| ()).map_err(|error| error.to_string())
         }
         // Skip files with an `include`, because the included file could be a device.
-        b'f' if !String::from_utf8_lossy(input).contains("include") => {
+        b'f' if !zebu_proto::text::decode(input).contains("include") => {
             put();
             server(&files.jaas, "Server", &files.path("input")).map(|_| ())
         }

@@ -8,6 +8,7 @@
 //! and real inputs in `fuzz/corpus`. A test reports missing parts.
 
 pub mod access;
+pub mod certificate_chain;
 pub mod config;
 pub mod election_message;
 pub mod epoch_files;
@@ -17,6 +18,7 @@ pub mod kerberos;
 pub mod key_store;
 pub mod log_file;
 pub mod node;
+pub mod ocsp_response;
 pub mod paths;
 pub mod quorum_config;
 pub mod quorum_packet;
@@ -29,6 +31,7 @@ pub mod snapshot_file;
 pub mod snapshot_parts;
 pub mod txn_record;
 
+mod authority;
 mod cursor;
 mod data_dir;
 mod request_bytes;
@@ -47,6 +50,10 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "access",
         run: access::run,
+    },
+    Target {
+        name: "certificate_chain",
+        run: certificate_chain::run,
     },
     Target {
         name: "config",
@@ -83,6 +90,10 @@ pub const TARGETS: &[Target] = &[
     Target {
         name: "node",
         run: node::run,
+    },
+    Target {
+        name: "ocsp_response",
+        run: ocsp_response::run,
     },
     Target {
         name: "paths",

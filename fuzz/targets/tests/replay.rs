@@ -23,9 +23,9 @@ static TURN: Mutex<()> = Mutex::new(());
 
 /// Number of mutated inputs for each target.
 const MUTATIONS: u64 = 10_000;
-/// Number of mutated inputs for the target `config`. It is lower than for other targets, because comparing an unknown
-/// key with each known one is slow in a debug build.
-const MUTATIONS_OF_CONFIG: u64 = 2000;
+/// Number of mutated inputs for the targets that are slow in a debug build: `config` compares an unknown key with each
+/// known one, and `certificate_chain` verifies many signatures.
+const MUTATIONS_IF_SLOW: u64 = 2000;
 const SEED: u64 = 0x7a65_6275;
 /// Maximum memory use for one input. It allows for fixed buffers and several copies of the input's contents.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
@@ -82,8 +82,8 @@ fn replay(name: &str) {
     }
     let inputs: Vec<&[u8]> = files.iter().map(|(_, bytes)| &bytes[..]).collect();
     let mut mutator = Mutator::new(SEED);
-    let count = if name == "config" {
-        MUTATIONS_OF_CONFIG
+    let count = if matches!(name, "config" | "certificate_chain") {
+        MUTATIONS_IF_SLOW
     } else {
         MUTATIONS
     };
@@ -108,6 +108,7 @@ macro_rules! replays {
 
 replays! {
     access
+    certificate_chain
     config
     election_message
     epoch_files
@@ -117,6 +118,7 @@ replays! {
     key_store
     log_file
     node
+    ocsp_response
     paths
     quorum_config
     quorum_packet
