@@ -5,7 +5,7 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, 
 
 pub(crate) use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm};
 
-/// Host address used in every certificate.
+/// Host address in certificates, unless another is asked for.
 const HOST: &str = "127.0.0.1";
 
 /// A certificate authority with an ECDSA key.
@@ -28,8 +28,13 @@ impl Authority {
 
     /// Returns a new private key for the algorithm `kind` and a matching certificate, in PEM format.
     pub(crate) fn issue(&self, kind: &'static SignatureAlgorithm) -> Result<String> {
+        self.issue_for(HOST, kind)
+    }
+
+    /// Like [`Authority::issue`], for any host.
+    pub(crate) fn issue_for(&self, host: &str, kind: &'static SignatureAlgorithm) -> Result<String> {
         let key = KeyPair::generate_for(kind)?;
-        let certificate = CertificateParams::new([HOST.to_owned()])?.signed_by(&key, &self.0)?;
+        let certificate = CertificateParams::new([host.to_owned()])?.signed_by(&key, &self.0)?;
         Ok(key.serialize_pem() + &certificate.pem())
     }
 }

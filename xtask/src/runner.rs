@@ -181,6 +181,16 @@ pub fn crash(workspace: &Workspace, options: &crash::Options) -> bool {
 /// # Errors
 /// When zebu cannot be built.
 pub fn migrate(workspace: &Workspace, options: &migration::Options) -> Result<bool> {
+    if let Some(old) = &options.upgrade_from {
+        if options.upgrade_to.is_none() {
+            chaos::build(workspace)?;
+        }
+        let new = options.upgrade_to.clone().unwrap_or_else(|| workspace.zebu_binary());
+        let what = "ensembles with TLS and SASL go from an older zebu to a newer one";
+        return Ok(run_alone(workspace, "upgrade", what, |context| {
+            migration::upgrade(context, old, &new)
+        }));
+    }
     let what = "zebu and Java servers in one ensemble, and ensembles that go from one to the other";
     with_all_servers(workspace, "migrate", what, |context| migration::run(context, options))
 }

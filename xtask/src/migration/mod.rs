@@ -8,6 +8,7 @@
 //! | [`reconfiguration`] | servers that join, leave and change their role under load: `cargo xtask reconfig` |
 //! | [`protection`] | TLS and SASL between the members |
 //! | [`switching`] | enabling mandatory SASL on a running ensemble |
+//! | [`mod@upgrade`] | protected ensembles that go from an older zebu to this one |
 //! | [`strangers`] | requests that no client library sends |
 //! | [`figures`] | the effect of each step on clients |
 //! | [`agreement`], [`logs`] | the state that all members must share at the end, and the errors allowed in their logs |
@@ -23,12 +24,13 @@ mod protection;
 pub mod reconfiguration;
 mod strangers;
 mod switching;
+mod upgrade;
 mod ways;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
 
 use self::protection::{Protection, Sasl};
@@ -53,6 +55,12 @@ pub struct Options {
     /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
+    /// Instead of the parts: upgrade ensembles with TLS and SASL from this older zebu, one server at a time
+    #[arg(long, value_name = "BINARY", conflicts_with = "what")]
+    pub(crate) upgrade_from: Option<PathBuf>,
+    /// The zebu to upgrade to (default: a release build of this workspace)
+    #[arg(long, value_name = "BINARY", requires = "upgrade_from")]
+    pub(crate) upgrade_to: Option<PathBuf>,
 }
 
 /// A part of `cargo xtask migrate`.
@@ -112,6 +120,20 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
     Ok(tally)
 }
 
+/// Runs `cargo xtask migrate --upgrade-from`.
+///
+/// # Errors
+/// When a binary does not exist.
+pub(crate) fn upgrade(context: &Context, old: &Path, new: &Path) -> Result<Tally> {
+    let find = |path: &Path| {
+        path.canonicalize()
+            .with_context(|| format!("cannot find {}", path.display()))
+    };
+    let binaries = [find(old)?, find(new)?];
+    let run = |case: &upgrade::Case| run_case(context, &case.name(), |dir| case.run(context, &binaries, dir));
+    Ok(upgrade::CASES.iter().map(run).fold(Tally::default(), Tally::plus))
+}
+
 /// The `migration` step: tests two mixed zebu/Java ensembles, killing each server once.
 ///
 /// # Errors
@@ -130,7 +152,10 @@ pub fn step(context: &Context) -> Result<Tally> {
     };
     let cases = [
         case([old, new, Product::Zebu], false),
-        case([Product::Zebu, Product::Zebu, new], true),
+        case(
+            [Product::Zebu, Product::Zebu, Product::Java(JavaVersion::Maven396)],
+            true,
+        ),
     ];
     run_cases(context, &cases)
 }
@@ -184,7 +209,7 @@ pub fn step_with_protection(context: &Context) -> Result<Tally> {
         requests: 100,
     };
     let cases = [
-        case([old, new, zebu], true, Sasl::No),
+        case([new, Product::Java(JavaVersion::Maven396), zebu], true, Sasl::No),
         case([zebu, zebu, new], false, Sasl::Password),
         case([old, zebu, zebu], true, Sasl::Password),
         case([old, new, zebu], false, Sasl::Kerberos),
@@ -245,7 +270,12 @@ fn run_case(context: &Context, name: &str, run: impl FnOnce(&Path) -> Result<Vec
 }
 
 fn versions(names: &[String]) -> Result<Vec<JavaVersion>> {
-    let known = [JavaVersion::Debian38, JavaVersion::Maven38, JavaVersion::Maven39];
+    let known = [
+        JavaVersion::Debian38,
+        JavaVersion::Maven38,
+        JavaVersion::Maven39,
+        JavaVersion::Maven396,
+    ];
     let mut versions = Vec::new();
     for name in names {
         match known.into_iter().find(|version| version.number() == name) {
