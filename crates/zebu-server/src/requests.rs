@@ -287,17 +287,19 @@ impl Turn<'_> {
     /// Returns whether to refuse a request because authentication is required and the client has not authenticated with
     /// an accepted scheme.
     fn must_authenticate(&self, frame: &RequestFrame<'_>) -> bool {
-        gate::lacks_required_id(&self.shared.config, &self.ids) && !proves_identity(frame.op)
+        gate::lacks_required_id(&self.shared.config, &self.ids) && !op_has(frame.op, OpCode::proves_identity)
     }
 
     /// Estimates how many bytes of child names or ACL entries the node thread would have to copy to answer a request.
     /// Returns `None` if the request is too expensive for the node thread. Such a request is answered by the
     /// connection's own thread, after all earlier requests.
     fn node_cost(&self, frame: &RequestFrame<'_>) -> Option<u32> {
-        if is_costly(frame.op) || sets_watches(frame.op) && frame.body.len() > NODE_WATCHES_BYTES_MAX {
+        if op_has(frame.op, OpCode::is_costly)
+            || op_has(frame.op, OpCode::sets_watches) && frame.body.len() > NODE_WATCHES_BYTES_MAX
+        {
             return None;
         }
-        if !has_listing(frame.op) {
+        if !op_has(frame.op, OpCode::has_listing) {
             return Some(0);
         }
         let left = NODE_LISTS_BYTES_MAX.saturating_sub(self.state.node_lists_bytes);
@@ -350,12 +352,12 @@ impl Turn<'_> {
             let watches = &self.shared.watches;
             let RequestFrame { xid, op, body, .. } = frame;
             let long_list = Some(op)
-                .filter(|op| has_listing(*op))
+                .filter(|op| op_has(*op, OpCode::has_listing))
                 .and_then(|op| replica.long_list(op, body));
             let is_long_list = long_list.is_some();
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
-                None if sets_watches(op) => {
+                None if op_has(op, OpCode::sets_watches) => {
                     let position = &mut self.state.next_watch;
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
@@ -403,7 +405,7 @@ impl Turn<'_> {
                 flow = Flow::Wait;
                 break;
             }
-            if is_costly(frame.op) || is_long_list {
+            if op_has(frame.op, OpCode::is_costly) || is_long_list {
                 yields = true;
                 break;
             }
@@ -412,7 +414,7 @@ impl Turn<'_> {
                     if tally.answers() < READS_PER_LOCK
                         && copied_total < BYTES_PER_LOCK
                         && !self.needs_node(next.op)
-                        && !proves_identity(next.op)
+                        && !op_has(next.op, OpCode::proves_identity)
                         && limits.large.fits(next.bytes())
                         && limits.may_answer(self.conn.outbox.len_with(queue)) =>
                 {
@@ -472,9 +474,9 @@ impl Turn<'_> {
                 self.submit();
                 break;
             }
-            let next = self
-                .next(&bytes[used..])
-                .filter(|next| !proves_identity(next.op) && self.shared.limits.room(self.submitted.len()) > 0);
+            let next = self.next(&bytes[used..]).filter(|next| {
+                !op_has(next.op, OpCode::proves_identity) && self.shared.limits.room(self.submitted.len()) > 0
+            });
             let Some((next, cost)) = next.and_then(|next| Some((next, self.node_cost(&next)?))) else {
                 break;
             };
@@ -542,29 +544,7 @@ fn announced_bytes(bytes: &[u8]) -> usize {
     bytes.first_chunk().map_or(0, |len| u32::from_be_bytes(*len)) as usize
 }
 
-/// Returns whether an operation authenticates the client.
-fn proves_identity(op: i32) -> bool {
-    [OpCode::Auth, OpCode::Sasl].map(OpCode::code).contains(&op)
-}
-
-/// Returns whether a read operation can take time proportional to the size of the tree, even if its request and reply
-/// are small. `multiRead` is one of these, because it may build a huge reply only to discard it as too large.
-fn is_costly(op: i32) -> bool {
-    [OpCode::GetAllChildrenNumber, OpCode::GetEphemerals, OpCode::MultiRead]
-        .map(OpCode::code)
-        .contains(&op)
-}
-
-/// Returns whether an operation re-registers watches from an earlier connection.
-fn sets_watches(op: i32) -> bool {
-    [OpCode::SetWatches, OpCode::SetWatches2]
-        .map(OpCode::code)
-        .contains(&op)
-}
-
-/// Returns whether the reply to an operation contains a list of children or an ACL, which may be long.
-fn has_listing(op: i32) -> bool {
-    [OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetAcl]
-        .map(OpCode::code)
-        .contains(&op)
+/// Returns whether `op` is a known opcode with this property.
+fn op_has(op: i32, property: impl FnOnce(OpCode) -> bool) -> bool {
+    OpCode::from_i32(op).is_some_and(property)
 }

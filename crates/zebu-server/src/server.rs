@@ -19,7 +19,7 @@ use crate::admin::AdminPort;
 use crate::audit::{self, AuditThreads, ServerEvent};
 use crate::client_port::{self, ClientPorts};
 use crate::clock::Clock;
-use crate::config::{Config, DigestAlgorithm, SnapshotCompression};
+use crate::config::{Config, SnapshotCompression};
 use crate::console::Console;
 use crate::ensemble;
 use crate::exit::Fatal;
@@ -404,20 +404,8 @@ pub(crate) fn node_config(config: &Config) -> NodeConfig {
 }
 
 fn auth_config(config: &Config) -> AuthConfig {
-    use zebu_node::auth::DigestAlgorithm as Algorithm;
     AuthConfig {
-        algorithm: match config.auth.digest_algorithm {
-            DigestAlgorithm::Md5 => Algorithm::Md5,
-            DigestAlgorithm::Sha1 => Algorithm::Sha1,
-            DigestAlgorithm::Sha224 => Algorithm::Sha224,
-            DigestAlgorithm::Sha256 => Algorithm::Sha256,
-            DigestAlgorithm::Sha384 => Algorithm::Sha384,
-            DigestAlgorithm::Sha512 => Algorithm::Sha512,
-            DigestAlgorithm::Sha3_224 => Algorithm::Sha3_224,
-            DigestAlgorithm::Sha3_256 => Algorithm::Sha3_256,
-            DigestAlgorithm::Sha3_384 => Algorithm::Sha3_384,
-            DigestAlgorithm::Sha3_512 => Algorithm::Sha3_512,
-        },
+        algorithm: config.auth.digest_algorithm,
         digest_disabled: !config.auth.digest_enabled,
         super_digest: config
             .auth

@@ -147,7 +147,7 @@ fn write_success<'a>(
     mut write: impl FnMut(&mut Vec<u8>),
 ) {
     if asked.has_final_path() {
-        if let Some(operation) = operation(asked.op) {
+        if let Some(operation) = asked.op.audit_name() {
             lines.success(client, operation, target);
         }
         return;
@@ -167,7 +167,7 @@ fn write_success<'a>(
 /// Adds an audit line for a successful change to the node at `path`. As in Java ZooKeeper, `check` operations in a
 /// multi request are not logged.
 fn write_change(lines: &mut Lines, client: &mut Client, op: OpCode, path: &[u8], mode: Option<CreateMode>) {
-    if let Some(operation) = operation(op) {
+    if let Some(operation) = op.audit_name() {
         let mut target = Vec::new();
         Target { path, mode, acl: None }.write(&mut target);
         lines.success(client, operation, &target);
@@ -175,7 +175,7 @@ fn write_change(lines: &mut Lines, client: &mut Client, op: OpCode, path: &[u8],
 }
 
 fn write_failure(lines: &mut Lines, client: &mut Client, asked: &Asked, target: &[u8]) {
-    if let Some(operation) = operation(asked.op) {
+    if let Some(operation) = asked.op.audit_name() {
         lines.failure(client, operation, asked.has_path.then_some(target));
     }
 }
@@ -184,20 +184,7 @@ fn write_failure(lines: &mut Lines, client: &mut Client, asked: &Asked, target: 
 /// `None` otherwise.
 fn logged(frame: RequestFrame<'_>) -> Option<(OpCode, RequestFrame<'_>)> {
     let op = OpCode::from_i32(frame.op)?;
-    operation(op).and(Some((op, frame)))
-}
-
-/// Returns an operation's name as shown in the audit log, or `None` if the operation is not audited.
-const fn operation(op: OpCode) -> Option<&'static str> {
-    Some(match op {
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => "create",
-        OpCode::Delete => "delete",
-        OpCode::SetData => "setData",
-        OpCode::SetAcl => "setAcl",
-        OpCode::Multi => "multiOperation",
-        OpCode::Reconfig => "reconfig",
-        _ => return None,
-    })
+    op.audit_name().and(Some((op, frame)))
 }
 
 #[cfg(test)]

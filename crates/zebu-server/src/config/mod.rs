@@ -75,10 +75,11 @@ pub use reading::tls_of_client;
 pub(crate) use reading::{preferred, resolve};
 pub(crate) use redacted::redacted_file;
 pub use sections::{
-    Auth, ConnectionThrottle, ContainerSweep, DigestAlgorithm, Ensemble, LargeRequests, Limits, Listen, Notifications,
-    PeerConnections, Purge, RequestThrottle, Sessions, SnapshotCompression, Storage, SuperDigest, Znodes,
+    Auth, ConnectionThrottle, ContainerSweep, Ensemble, LargeRequests, Limits, Listen, Notifications, PeerConnections,
+    Purge, RequestThrottle, Sessions, SnapshotCompression, Storage, SuperDigest, Znodes,
 };
 pub use security::{ClientTls, Kerberos, QuorumSasl, QuorumTls, Sasl};
 pub use server::Config;
 pub use system::SystemProperties;
 pub use words::FourLetterWords;
+pub use zebu_proto::DigestAlgorithm;

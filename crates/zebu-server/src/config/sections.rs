@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::PathBuf;
 
+use zebu_proto::DigestAlgorithm;
 use zebu_proto::quorum::{QuorumConfig, Role};
 
 use super::security::{QuorumSasl, QuorumTls};
@@ -390,41 +391,6 @@ impl Default for Auth {
             allow_sasl_failed_clients: false,
             trusts_forwarded_for: false,
         }
-    }
-}
-
-/// Password hash function for the `digest` scheme. All servers in an ensemble must use the same one.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names are the documentation")]
-pub enum DigestAlgorithm {
-    Md5,
-    Sha1,
-    Sha224,
-    Sha256,
-    Sha384,
-    Sha512,
-    Sha3_224,
-    Sha3_256,
-    Sha3_384,
-    Sha3_512,
-}
-
-impl DigestAlgorithm {
-    /// Finds an algorithm by its Java name, such as `SHA1`, `SHA-1`, `SHA` or `SHA-256`, ignoring case.
-    pub(super) fn by_name(name: &str) -> Option<Self> {
-        Some(match name.to_ascii_uppercase().as_str() {
-            "MD5" => Self::Md5,
-            "SHA" | "SHA1" | "SHA-1" => Self::Sha1,
-            "SHA224" | "SHA-224" => Self::Sha224,
-            "SHA256" | "SHA-256" => Self::Sha256,
-            "SHA384" | "SHA-384" => Self::Sha384,
-            "SHA512" | "SHA-512" => Self::Sha512,
-            "SHA3-224" => Self::Sha3_224,
-            "SHA3-256" => Self::Sha3_256,
-            "SHA3-384" => Self::Sha3_384,
-            "SHA3-512" => Self::Sha3_512,
-            _ => return None,
-        })
     }
 }
 

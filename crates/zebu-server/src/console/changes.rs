@@ -1,19 +1,17 @@
 //! Creates, changes and deletes nodes on behalf of a user who is logged in to the web console.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::json;
 use tokio::time::timeout;
 use zebu_http::{Method, Request, StatusCode};
-use zebu_proto::client::CreateRequest;
-use zebu_proto::jute::{Reader, Write as _};
+use zebu_proto::client::{CreateRequest, Request as ClientRequest, response};
 use zebu_proto::{Acl, AclList, ErrorCode, OpCode, Perms, RequestedAcl, path};
 use zebu_tree::access;
 
 use super::caller::Caller;
-use super::own_client::{OwnClient, encode_auth};
+use super::own_client::OwnClient;
 use super::{Answer, Console, Refusal, nodes};
 use crate::shared::Shared;
 
@@ -41,23 +39,24 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Cal
     let data = data.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, "BadArguments", format!("{error}.")))?;
     let perform = async {
         let mut client = OwnClient::connect(shared, console, caller.peer).await?;
-        let auth = login.reveal().as_bytes();
-        client
-            .call(OpCode::Auth, |out| encode_auth(access::DIGEST, auth, out))
-            .await?;
-        let result = client.call(change.op(), |out| change.encode(&path, &data, out)).await;
+        let auth = ClientRequest::Auth {
+            scheme: access::DIGEST.into(),
+            auth: Some(login.reveal().as_bytes()),
+        };
+        client.call(&auth).await?;
+        let result = client.call(&change.request(&path, &data)).await;
         // Ignore errors when closing the session: the change is complete, and the session will expire anyway.
-        let _ = client.call(OpCode::CloseSession, |_| {}).await;
+        let _ = client.call(&ClientRequest::CloseSession).await;
         result
     };
     let reply = timeout(CHANGE_TIMEOUT, perform)
         .await
         .map_err(|_late| Refusal::unknown_outcome())??;
     let made = match change {
-        Change::Create { .. } => Reader::new(&reply).required_string("path").ok(),
+        Change::Create { .. } => response::path(&reply).ok(),
         Change::SetData { .. } | Change::Delete { .. } => None,
     };
-    Ok(json!({ "path": made.unwrap_or(Cow::Borrowed(&path)) }))
+    Ok(json!({ "path": made.unwrap_or(path) }))
 }
 
 /// A change to the node at the requested path.
@@ -106,34 +105,19 @@ impl Change {
         }
     }
 
-    fn op(&self) -> OpCode {
-        match self {
-            Self::Create { op, .. } => *op,
-            Self::SetData { .. } => OpCode::SetData,
-            Self::Delete { .. } => OpCode::Delete,
-        }
-    }
-
-    fn encode(&self, path: &str, data: &[u8], out: &mut Vec<u8>) {
-        match self {
-            Self::Create { op, flags, acl } => CreateRequest {
-                op: *op,
-                path: path.into(),
-                data: Some(data),
+    fn request<'a>(&self, path: &'a str, data: &'a [u8]) -> ClientRequest<'a> {
+        let (path, data) = (path.into(), Some(data));
+        match *self {
+            Self::Create { op, flags, ref acl } => ClientRequest::Create(CreateRequest {
+                op,
+                path,
+                data,
                 acl: RequestedAcl::List(acl.clone()),
-                flags: *flags,
+                flags,
                 ttl_ms: -1,
-            }
-            .encode(out),
-            Self::SetData { version } => {
-                out.string(path);
-                out.buffer(Some(data));
-                out.int(*version);
-            }
-            Self::Delete { version } => {
-                out.string(path);
-                out.int(*version);
-            }
+            }),
+            Self::SetData { version } => ClientRequest::SetData { path, data, version },
+            Self::Delete { version } => ClientRequest::Delete { path, version },
         }
     }
 }

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
-use zebu_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader};
-use zebu_proto::jute::{Reader, Write, begin_frame, end_frame};
+use zebu_proto::client::{ConnectRequest, ConnectResponse, ReplyHeader, Request};
+use zebu_proto::jute::{Reader, begin_frame, end_frame};
 use zebu_proto::{ErrorCode, OpCode, SessionId, Xid, Zxid};
 
 use super::{Console, Refusal};
@@ -87,7 +87,11 @@ impl OwnClient {
             password: &[0; 16],
             read_only: Some(false),
         };
-        client.send(|out| request.encode(out)).await.map_err(lost)?;
+        let mut frame = Vec::new();
+        let start = begin_frame(&mut frame);
+        request.encode(&mut frame);
+        end_frame(&mut frame, start);
+        client.socket.write_all(&frame).await.map_err(lost)?;
         // Report a failed read as "not serving", because a server that is not serving clients, or is in read-only mode,
         // closes the connection during the handshake.
         let response = client.receive().await.map_err(|_| Refusal::not_serving())?;
@@ -98,21 +102,14 @@ impl OwnClient {
     }
 
     /// Sends a request and returns the reply body.
-    pub(super) async fn call(&mut self, op: OpCode, encode: impl FnOnce(&mut Vec<u8>)) -> Result<Vec<u8>, Refusal> {
-        self.xid = match op {
+    pub(super) async fn call(&mut self, request: &Request<'_>) -> Result<Vec<u8>, Refusal> {
+        self.xid = match request.op() {
             OpCode::Auth => AUTH_XID,
             _ => Xid(self.xid.0.max(0) + 1),
         };
-        let header = RequestHeader {
-            xid: self.xid,
-            op: op.code(),
-        };
-        self.send(|out| {
-            header.encode(out);
-            encode(out);
-        })
-        .await
-        .map_err(lost)?;
+        let mut frame = Vec::new();
+        request.encode_frame(self.xid, &mut frame);
+        self.socket.write_all(&frame).await.map_err(lost)?;
         let mut reply = self.receive().await.map_err(lost)?;
         let header =
             ReplyHeader::decode(&mut Reader::new(&reply)).map_err(|_| lost(io::ErrorKind::InvalidData.into()))?;
@@ -120,14 +117,6 @@ impl OwnClient {
             return Err(ErrorCode::from_i32(header.err).unwrap_or(ErrorCode::SystemError).into());
         }
         Ok(reply.split_off(ReplyHeader::BYTES))
-    }
-
-    async fn send(&mut self, encode: impl FnOnce(&mut Vec<u8>)) -> io::Result<()> {
-        let mut frame = Vec::new();
-        let start = begin_frame(&mut frame);
-        encode(&mut frame);
-        end_frame(&mut frame, start);
-        self.socket.write_all(&frame).await
     }
 
     async fn receive(&mut self) -> io::Result<Vec<u8>> {
@@ -139,13 +128,6 @@ impl OwnClient {
         self.socket.read_exact(&mut frame).await?;
         Ok(frame)
     }
-}
-
-/// Encodes the body of an authentication packet.
-pub(super) fn encode_auth(scheme: &str, auth: &[u8], out: &mut Vec<u8>) {
-    out.int(0);
-    out.string(scheme);
-    out.buffer(Some(auth));
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]

@@ -143,33 +143,7 @@ fn session(conn: &Conn, stats: &ConnStats, out: &mut String) {
 
 /// Returns Java ZooKeeper's name for the last answered operation. Source: `FinalRequestProcessor`.
 pub(crate) fn op_name(op: i32) -> &'static str {
-    match OpCode::from_i32(op) {
-        Some(OpCode::Ping) => "PING",
-        Some(OpCode::CreateSession) => "SESS",
-        Some(OpCode::Multi) => "MULT",
-        Some(OpCode::MultiRead) => "MLTR",
-        Some(OpCode::Create | OpCode::Create2 | OpCode::CreateTtl | OpCode::CreateContainer) => "CREA",
-        Some(OpCode::Delete | OpCode::DeleteContainer) => "DELE",
-        Some(OpCode::SetData) => "SETD",
-        Some(OpCode::Reconfig) => "RECO",
-        Some(OpCode::SetAcl) => "SETA",
-        Some(OpCode::CloseSession) => "CLOS",
-        Some(OpCode::Sync) => "SYNC",
-        Some(OpCode::Check) => "CHEC",
-        Some(OpCode::Exists) => "EXIS",
-        Some(OpCode::GetData) => "GETD",
-        Some(OpCode::SetWatches) => "SETW",
-        Some(OpCode::SetWatches2) => "STW2",
-        Some(OpCode::AddWatch) => "ADDW",
-        Some(OpCode::GetAcl) => "GETA",
-        Some(OpCode::GetChildren | OpCode::GetChildren2) => "GETC",
-        Some(OpCode::GetAllChildrenNumber) => "GETACN",
-        Some(OpCode::CheckWatches) => "CHKW",
-        Some(OpCode::RemoveWatches) => "REMW",
-        Some(OpCode::WhoAmI) => "HOMI",
-        Some(OpCode::GetEphemerals) => "GETE",
-        Some(OpCode::Auth | OpCode::Sasl | OpCode::Notification | OpCode::Error) | None => "NA",
-    }
+    OpCode::from_i32(op).and_then(OpCode::abbreviation).unwrap_or("NA")
 }
 
 #[cfg(test)]

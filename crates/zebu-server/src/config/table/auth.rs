@@ -1,6 +1,8 @@
 //! Configuration keys for authentication and access control.
 
-use super::super::sections::{DigestAlgorithm, SuperDigest};
+use zebu_proto::DigestAlgorithm;
+
+use super::super::sections::SuperDigest;
 use super::super::tls::items;
 use super::super::value::Set;
 use super::PropertyName::Prefixed;
