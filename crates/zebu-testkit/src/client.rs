@@ -5,6 +5,8 @@
 //! zebu's codec instead of reproducing them. [`Session`] is a connection and its session; [`request`] contains the
 //! records.
 
+mod asserting;
+mod handshake;
 pub mod request;
 mod wire;
 
@@ -12,8 +14,11 @@ use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
+pub use handshake::Handshake;
 pub use request::{Acl, Answer, Event, Mode, Op, Stat};
-use wire::{Reader, Writer};
+use wire::Reader;
+
+use crate::socket::connect_within;
 
 /// How long to wait for a reply. Even on a busy machine, a reply takes no longer than a few fsyncs, so a server that
 /// exceeds this limit is assumed to be hung.
@@ -21,6 +26,8 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(30);
 /// Maximum size of a received frame in bytes.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
+/// The xid of watch events.
+const EVENT_XID: i32 = -1;
 /// The xid used for pings and their replies.
 const PING_XID: i32 = -2;
 /// Minimum interval between pings. Matters only for sessions with a very short timeout.
@@ -84,6 +91,8 @@ pub struct Session {
     stream: BufReader<TcpStream>,
     within: Duration,
     ticket: Ticket,
+    /// The last field of the connect response, which a server may omit.
+    read_only: Option<bool>,
     next_xid: i32,
     out: Vec<u8>,
     /// Number of unanswered pings.
@@ -138,42 +147,49 @@ impl Session {
     }
 
     fn connect(address: SocketAddr, wanted: Ticket, zxid_seen: i64, within: Duration) -> io::Result<Option<Self>> {
-        let socket = TcpStream::connect_timeout(&address, within)?;
-        socket.set_nodelay(true)?;
-        socket.set_read_timeout(Some(within))?;
-        socket.set_write_timeout(Some(within))?;
-        let mut frame = Writer::default();
-        frame.int(0);
-        frame.long(zxid_seen);
-        frame.int(wanted.timeout_ms);
-        frame.long(wanted.id);
-        frame.buffer(Some(&wanted.password));
-        frame.boolean(false);
-        let mut session = Self {
-            stream: BufReader::with_capacity(64 << 10, socket),
-            within,
-            ticket: wanted,
-            next_xid: 1,
-            out: frame.finish(),
-            pings: 0,
+        let handshake = Handshake {
+            last_zxid_seen: zxid_seen,
+            ..Handshake::resume(wanted)
         };
-        session.flush()?;
-        let payload = session.frame()?;
+        let session = Self::begin(connect_within(address, within)?, &handshake, within)?;
+        Ok((session.id() != 0 && session.ticket.timeout_ms > 0).then_some(session))
+    }
+
+    /// Sends the handshake and reads the response, which may be a refusal.
+    fn begin(mut socket: TcpStream, handshake: &Handshake, within: Duration) -> io::Result<Self> {
+        socket.write_all(&handshake.frame())?;
+        let mut stream = BufReader::with_capacity(64 << 10, socket);
+        let payload = next_frame(&mut stream)?;
         let mut reader = Reader::new(&payload);
         reader.int()?;
         let timeout_ms = reader.int()?;
         let id = reader.long()?;
         let password = reader.buffer()?.unwrap_or_default();
-        if id == 0 || timeout_ms <= 0 {
-            return Ok(None);
-        }
         let password = <[u8; 16]>::try_from(password).map_err(|_| bad("a password that is not of 16 bytes"))?;
-        session.ticket = Ticket {
-            id,
-            password,
-            timeout_ms,
-        };
-        Ok(Some(session))
+        Ok(Self {
+            stream,
+            within,
+            ticket: Ticket {
+                id,
+                password,
+                timeout_ms,
+            },
+            read_only: reader.boolean().ok(),
+            next_xid: 1,
+            out: Vec::new(),
+            pings: 0,
+        })
+    }
+
+    /// Returns the session id.
+    pub fn id(&self) -> i64 {
+        self.ticket.id
+    }
+
+    /// Returns the socket, for bytes that are not a valid request. Reading from the socket bypasses the messages that
+    /// the session has already buffered.
+    pub fn socket(&self) -> &TcpStream {
+        self.stream.get_ref()
     }
 
     /// Returns the data that the client needs to reconnect to this session.
@@ -190,9 +206,7 @@ impl Session {
             _ => self.next_xid,
         };
         self.next_xid += 1;
-        let mut frame = Writer::default();
-        op.encode(xid, &mut frame);
-        self.out.extend_from_slice(&frame.finish());
+        self.out.extend(op.frame(xid));
         xid
     }
 
@@ -205,13 +219,23 @@ impl Session {
         self.stream.get_mut().write_all(&bytes)
     }
 
+    /// Sends a request without waiting for its reply, and returns its xid.
+    ///
+    /// # Errors
+    /// If the connection is lost.
+    pub fn try_send(&mut self, op: &Op) -> io::Result<i32> {
+        let xid = self.queue(op);
+        self.flush()?;
+        Ok(xid)
+    }
+
     /// Returns the next message: a reply or, if watches are set, an event ([`Event::of`]).
     ///
     /// # Errors
     /// If the connection is lost, or if nothing arrives within this session's time limit (`WouldBlock` or `TimedOut`).
     pub fn receive(&mut self) -> io::Result<Reply> {
         loop {
-            let payload = self.frame()?;
+            let payload = next_frame(&mut self.stream)?;
             let mut reader = Reader::new(&payload);
             let reply = Reply {
                 xid: reader.int()?,
@@ -257,8 +281,7 @@ impl Session {
     /// # Errors
     /// If [`Session::receive`] fails, or the reply belongs to another request or cannot be decoded.
     pub fn call(&mut self, op: &Op) -> io::Result<(Reply, Answer)> {
-        let xid = self.queue(op);
-        self.flush()?;
+        let xid = self.try_send(op)?;
         let reply = self.answer()?;
         if reply.xid != xid {
             return Err(bad(&format!("xid {} in place of {xid}", reply.xid)));
@@ -311,18 +334,18 @@ impl Session {
     pub fn close(mut self) -> io::Result<()> {
         self.must(&Op::Close).map(|_| ())
     }
+}
 
-    fn frame(&mut self) -> io::Result<Vec<u8>> {
-        let mut length = [0; 4];
-        self.stream.read_exact(&mut length)?;
-        let length = usize::try_from(i32::from_be_bytes(length)).map_err(|_| bad("a frame of negative length"))?;
-        if length > FRAME_BYTES_MAX {
-            return Err(bad(&format!("a frame of {length} bytes")));
-        }
-        let mut payload = vec![0; length];
-        self.stream.read_exact(&mut payload)?;
-        Ok(payload)
+fn next_frame(stream: &mut BufReader<TcpStream>) -> io::Result<Vec<u8>> {
+    let mut length = [0; 4];
+    stream.read_exact(&mut length)?;
+    let length = usize::try_from(i32::from_be_bytes(length)).map_err(|_| bad("a frame of negative length"))?;
+    if length > FRAME_BYTES_MAX {
+        return Err(bad(&format!("a frame of {length} bytes")));
     }
+    let mut payload = vec![0; length];
+    stream.read_exact(&mut payload)?;
+    Ok(payload)
 }
 
 /// Returns whether an error indicates a hung server rather than a closed connection.
@@ -346,6 +369,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread;
 
+    use super::wire::Writer;
     use super::*;
 
     fn read_frame(socket: &mut TcpStream) -> Vec<u8> {

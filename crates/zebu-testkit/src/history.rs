@@ -358,7 +358,7 @@ pub enum Answer {
 impl Answer {
     fn of(answer: client::Answer) -> Self {
         match answer {
-            client::Answer::Nothing => Self::Nothing,
+            client::Answer::Nothing | client::Answer::Identities(_) => Self::Nothing,
             client::Answer::Acl(acl, stat) => Self::Acl {
                 user: user_of(&acl),
                 stat,

@@ -9,11 +9,18 @@
 //! | [`plant`] | inserts violations into a correct history, to prove that the checker finds them |
 //! | [`tree`] | reads the complete tree of a server, and compares the trees of two servers |
 //! | [`server`], [`ensemble`] | run zebu and Java ZooKeeper as processes, standalone or as an ensemble |
-//! | [`random`] | a random number generator with a seed |
+//! | [`random`] | random choices from a seed |
+//! | [`socket`], [`wait`] | plain sockets and waits that fail a `#[test]` instead of letting it hang |
+//! | [`captured_log`], [`generated_page`] | what a unit test has logged; checks of the generated tables in `docs/` |
+//! | `certificates` | a certificate authority for tests; needs the feature of the same name |
 
+pub mod captured_log;
+#[cfg(feature = "certificates")]
+pub mod certificates;
 pub mod check;
 pub mod client;
 pub mod ensemble;
+pub mod generated_page;
 pub mod history;
 pub mod java;
 pub mod load;
@@ -22,6 +29,8 @@ pub mod ports;
 pub mod process;
 pub mod random;
 pub mod server;
+pub mod socket;
 pub mod tree;
+pub mod wait;
 pub mod workspace;
 pub mod zebu;

@@ -5,12 +5,13 @@
 //! client before the server binds it, or while the server is down.
 
 use std::collections::BTreeSet;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, bail};
+use socket2::{Domain, Socket, Type};
 
 /// First port in the range to search.
 const FIRST: u16 = 10_000;
@@ -60,6 +61,24 @@ pub fn free_ports(count: u16) -> Result<u16> {
 /// Returns the loopback socket address for `port`.
 pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
+}
+
+/// Returns an address that does not respond, as if a firewall were dropping its packets, until the second value is
+/// dropped. This is simulated with a listening socket whose one-entry accept queue is already full.
+#[allow(clippy::unwrap_used, reason = "a failure fails the calling test")]
+pub fn firewalled() -> (SocketAddr, impl Sized) {
+    let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
+    socket.bind(&SocketAddr::from(([127, 91, 0, 3], 0)).into()).unwrap();
+    socket.listen(0).unwrap();
+    let address = socket.local_addr().unwrap().as_socket().unwrap();
+    let first = TcpStream::connect(address).unwrap();
+    (address, (socket, first))
+}
+
+/// Returns an address that refuses connections.
+#[allow(clippy::unwrap_used, reason = "a failure fails the calling test")]
+pub fn refusing() -> SocketAddr {
+    TcpListener::bind("127.91.0.1:0").unwrap().local_addr().unwrap()
 }
 
 /// Returns the first port of the next block of `count` consecutive ports to try. The search starts at a block derived

@@ -5,7 +5,7 @@ use std::io;
 use serde::{Deserialize, Serialize};
 
 use super::wire::{Reader, Writer};
-use super::{Reply, bad, code};
+use super::{EVENT_XID, Reply, bad, code};
 
 /// An access control list entry.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -155,6 +155,12 @@ pub enum Op {
     },
     /// Executes the requests atomically: either all of them or none.
     Multi(Vec<Self>),
+    /// Executes several [`Op::Get`] and [`Op::Children`] requests. The reply is not decoded.
+    MultiRead(Vec<Self>),
+    /// Reads a node's Stat.
+    Exists(String),
+    /// Like [`Op::Exists`], but also sets a watch, even if the node does not exist.
+    ExistsAndWatch(String),
     /// Reads a node's data and Stat.
     Get(String),
     /// Reads a node's Stat and the names of its children.
@@ -163,6 +169,17 @@ pub enum Op {
     GetAndWatch(String),
     /// Like [`Op::Children`], but also sets a watch on the child list.
     ChildrenAndWatch(String),
+    /// Sets a watch that remains after it has been triggered.
+    AddWatch {
+        /// Path.
+        path: String,
+        /// Whether the watch also covers all nodes below the path.
+        is_recursive: bool,
+    },
+    /// Counts all nodes below a path. The reply is not decoded.
+    CountDescendants(String),
+    /// Lists the session's ephemeral nodes whose paths have this prefix. The reply is not decoded.
+    Ephemerals(String),
     /// Re-registers a previous connection's watches on a new connection.
     SetWatches {
         /// Last zxid that the client has seen. If a watched node has changed since then, the server sends the event
@@ -194,13 +211,17 @@ pub enum Op {
         /// Credentials, for example `user:password`.
         credentials: String,
     },
+    /// Sends a token of a SASL login. The reply is not decoded.
+    Sasl(Option<Vec<u8>>),
+    /// Reads the client's identities.
+    WhoAmI,
     /// Waits until this server has caught up with the leader.
     Sync(String),
     /// A ping, which keeps the session alive and has no other effect.
     Ping,
     /// Closes the session.
     Close,
-    /// A request that no client library sends.
+    /// A request given as bytes, such as one that no client library sends. The reply is not decoded.
     Odd {
         /// The request's opcode.
         number: i32,
@@ -212,7 +233,7 @@ pub enum Op {
 /// A decoded reply body.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A reply without a body: either a plain success or an error.
+    /// A reply without a body: either a plain success or an error. Also a reply that is not decoded.
     Nothing,
     /// A node was created.
     Created {
@@ -221,7 +242,7 @@ pub enum Answer {
         /// The new node's Stat. Absent in a multi.
         stat: Option<Stat>,
     },
-    /// The modified node's Stat.
+    /// A node's Stat.
     Stat(Stat),
     /// A node's data and Stat.
     Data(Option<Vec<u8>>, Stat),
@@ -229,6 +250,8 @@ pub enum Answer {
     Children(Vec<String>, Stat),
     /// A node's ACL and Stat.
     Acl(Vec<Acl>, Stat),
+    /// The scheme and name of each of the client's identities.
+    Identities(Vec<(String, String)>),
     /// The result or error code for each request in a multi.
     Multi(Vec<Result<Self, i32>>),
 }
@@ -255,7 +278,6 @@ impl Event {
     /// # Errors
     /// If the event cannot be decoded.
     pub fn of(reply: &Reply) -> io::Result<Option<Self>> {
-        const EVENT_XID: i32 = -1;
         if reply.xid != EVENT_XID {
             return Ok(None);
         }
@@ -282,6 +304,9 @@ const CREATE: i32 = 1;
 const MULTI: i32 = 14;
 /// Opcode of the create variant whose reply includes the Stat.
 const CREATE2: i32 = 15;
+const GET_CHILDREN: i32 = 8;
+/// Opcode of the getChildren variant whose reply includes the Stat.
+const GET_CHILDREN2: i32 = 12;
 
 impl Op {
     /// Creates a persistent node. Its ACL grants everyone all permissions.
@@ -316,8 +341,33 @@ impl Op {
         }
     }
 
+    /// Sets a node's ACL, whatever its version.
+    pub fn set_acl(path: impl Into<String>, acl: impl Into<Vec<Acl>>) -> Self {
+        Self::SetAcl {
+            path: path.into(),
+            acl: acl.into(),
+            version: -1,
+        }
+    }
+
+    /// Authenticates the client.
+    pub fn auth(scheme: &str, credentials: &str) -> Self {
+        Self::Auth {
+            scheme: scheme.to_owned(),
+            credentials: credentials.to_owned(),
+        }
+    }
+
+    /// Converts a create or a request for children to its older form, whose reply has no Stat and is not decoded.
+    pub fn without_stat(&self) -> Self {
+        Self::Odd {
+            number: self.number_without_stat(),
+            body: self.body(),
+        }
+    }
+
     /// Returns the request's opcode.
-    fn number(&self) -> i32 {
+    pub fn number(&self) -> i32 {
         match self {
             Self::Create { mode, .. } => match mode {
                 Mode::Container => 19,
@@ -332,7 +382,14 @@ impl Op {
             Self::Sync(_) => 9,
             Self::Reconfig { .. } => 16,
             Self::Ping => 11,
-            Self::Children(_) | Self::ChildrenAndWatch(_) => 12,
+            Self::Children(_) | Self::ChildrenAndWatch(_) => GET_CHILDREN2,
+            Self::Exists(_) | Self::ExistsAndWatch(_) => 3,
+            Self::MultiRead(_) => 22,
+            Self::Sasl(_) => 102,
+            Self::Ephemerals(_) => 103,
+            Self::CountDescendants(_) => 104,
+            Self::AddWatch { .. } => 106,
+            Self::WhoAmI => 107,
             Self::SetWatches { .. } => 101,
             Self::Check { .. } => 13,
             Self::Multi(_) => MULTI,
@@ -342,10 +399,26 @@ impl Op {
         }
     }
 
-    pub(super) fn encode(&self, xid: i32, out: &mut Writer) {
+    /// Returns the request as it is sent, including its length prefix.
+    pub fn frame(&self, xid: i32) -> Vec<u8> {
+        let mut out = Writer::default();
         out.int(xid);
         out.int(self.number());
-        self.encode_body(out);
+        self.encode_body(&mut out);
+        out.finish()
+    }
+
+    /// Returns the request without its length prefix, xid and opcode.
+    pub fn body(&self) -> Vec<u8> {
+        self.frame(0).split_off(3 * size_of::<i32>())
+    }
+
+    fn number_without_stat(&self) -> i32 {
+        match self.number() {
+            CREATE2 => CREATE,
+            GET_CHILDREN2 => GET_CHILDREN,
+            other => other,
+        }
     }
 
     fn encode_body(&self, out: &mut Writer) {
@@ -373,24 +446,20 @@ impl Op {
                 encode_acl(acl, out);
                 out.int(*version);
             }
-            Self::Multi(ops) => {
+            Self::Multi(ops) | Self::MultiRead(ops) => {
                 for op in ops {
                     // Inside a multi, use the `create` opcode instead of `create2`, as all client libraries do. Java
                     // servers before 3.8.2 lose part of a logged multi if it contains `create2`.
-                    let number = match op.number() {
-                        CREATE2 => CREATE,
-                        other => other,
-                    };
-                    encode_multi_header(number, false, out);
+                    encode_multi_header(op.number_without_stat(), false, out);
                     op.encode_body(out);
                 }
                 encode_multi_header(-1, true, out);
             }
-            Self::Get(path) | Self::Children(path) => {
+            Self::Exists(path) | Self::Get(path) | Self::Children(path) => {
                 out.string(path);
                 out.boolean(false);
             }
-            Self::GetAndWatch(path) | Self::ChildrenAndWatch(path) => {
+            Self::ExistsAndWatch(path) | Self::GetAndWatch(path) | Self::ChildrenAndWatch(path) => {
                 out.string(path);
                 out.boolean(true);
             }
@@ -401,7 +470,13 @@ impl Op {
                     paths.iter().for_each(|path| out.string(path));
                 }
             }
-            Self::GetAcl(path) | Self::Sync(path) => out.string(path),
+            Self::AddWatch { path, is_recursive } => {
+                out.string(path);
+                out.int(i32::from(*is_recursive));
+            }
+            Self::CountDescendants(path) | Self::Ephemerals(path) | Self::GetAcl(path) | Self::Sync(path) => {
+                out.string(path)
+            }
             Self::Reconfig {
                 joining,
                 leaving,
@@ -420,7 +495,8 @@ impl Op {
                 out.string(scheme);
                 out.string(credentials);
             }
-            Self::Ping | Self::Close => {}
+            Self::Sasl(token) => out.buffer(token.as_deref()),
+            Self::WhoAmI | Self::Ping | Self::Close => {}
             Self::Odd { body, .. } => out.bytes(body),
         }
     }
@@ -437,7 +513,9 @@ impl Op {
         let answer = match self {
             Self::Multi(_) => Answer::Multi(multi_results(&mut reader)?),
             Self::Create { .. } => result(self.number(), &mut reader)?,
-            Self::Set { .. } | Self::SetAcl { .. } => Answer::Stat(stat(&mut reader)?),
+            Self::Set { .. } | Self::SetAcl { .. } | Self::Exists(_) | Self::ExistsAndWatch(_) => {
+                Answer::Stat(stat(&mut reader)?)
+            }
             Self::Get(_) | Self::GetAndWatch(_) | Self::Reconfig { .. } => {
                 Answer::Data(reader.buffer()?.map(<[u8]>::to_vec), stat(&mut reader)?)
             }
@@ -451,18 +529,24 @@ impl Op {
                 Answer::Children(names, stat(&mut reader)?)
             }
             Self::GetAcl(_) => Answer::Acl(acl(&mut reader)?, stat(&mut reader)?),
+            Self::WhoAmI => {
+                let identities = (0..reader.count()?).map(|_| Ok((reader.string()?, reader.string()?)));
+                Answer::Identities(identities.collect::<io::Result<_>>()?)
+            }
             Self::Sync(_) => {
                 reader.string()?;
                 Answer::Nothing
             }
             Self::Delete { .. }
             | Self::Check { .. }
+            | Self::AddWatch { .. }
             | Self::SetWatches { .. }
             | Self::Auth { .. }
             | Self::Ping
             | Self::Close => Answer::Nothing,
-            // The format of the reply body is unknown.
-            Self::Odd { .. } => return Ok(Answer::Nothing),
+            Self::MultiRead(_) | Self::CountDescendants(_) | Self::Ephemerals(_) | Self::Sasl(_) | Self::Odd { .. } => {
+                return Ok(Answer::Nothing);
+            }
         };
         if !reader.rest().is_empty() {
             return Err(bad("a reply with more than the answer"));

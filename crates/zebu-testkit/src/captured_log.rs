@@ -1,0 +1,53 @@
+//! Captures what the current test thread logs.
+
+use std::fmt::{Debug, Write};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
+use tracing::field::{Field, Visit};
+use tracing::span::{Attributes, Id, Record};
+use tracing::{Event, Level, Metadata, Subscriber};
+
+/// The captured log. Each event of level `info` or above is one line that starts with the level.
+#[derive(Clone, Default)]
+pub struct CapturedLog(Arc<Mutex<String>>);
+
+impl CapturedLog {
+    /// Returns what was logged since the last call.
+    pub fn take(&self) -> String {
+        std::mem::take(&mut self.0.lock())
+    }
+}
+
+impl Subscriber for CapturedLog {
+    fn enabled(&self, metadata: &Metadata<'_>) -> bool {
+        *metadata.level() <= Level::INFO
+    }
+
+    fn new_span(&self, _: &Attributes<'_>) -> Id {
+        Id::from_u64(1)
+    }
+
+    fn record(&self, _: &Id, _: &Record<'_>) {}
+
+    fn record_follows_from(&self, _: &Id, _: &Id) {}
+
+    fn event(&self, event: &Event<'_>) {
+        let mut line = Line(self.0.lock());
+        line.0.push_str(event.metadata().level().as_str());
+        event.record(&mut line);
+        line.0.push('\n');
+    }
+
+    fn enter(&self, _: &Id) {}
+
+    fn exit(&self, _: &Id) {}
+}
+
+struct Line<'a>(MutexGuard<'a, String>);
+
+impl Visit for Line<'_> {
+    fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
+        write!(self.0, " {}={value:?}", field.name()).expect("writing to a string");
+    }
+}
