@@ -1,6 +1,7 @@
 //! `cargo xtask ensemble`: starts an ensemble on this machine for manual experiments.
 
 use std::fs;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -15,6 +16,7 @@ use signal_hook::iterator::Signals;
 use crate::chaos;
 use zebu_testkit::ensemble::{Ensemble, Member, Place, Role, Setup};
 use zebu_testkit::java::JavaVersion;
+use zebu_testkit::ports;
 use zebu_testkit::process;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
@@ -26,6 +28,8 @@ const READY_WITHIN: Duration = Duration::from_secs(120);
 const STOP_WITHIN: Duration = Duration::from_secs(10);
 /// How often to check which server is the leader.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// Usual admin port of the first server.
+const ADMIN_PORT: u16 = 8080;
 
 /// Options of `cargo xtask ensemble`.
 #[derive(Args, Clone, Debug)]
@@ -63,7 +67,12 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     }
     let places = Place::loopback(options.port, options.servers);
     let programs = vec![program; places.len()];
-    let mut ensemble = Ensemble::prepare(workspace, &folder, &Setup::default(), &programs, &places)?;
+    let consoles = console_ports(options)?;
+    let setup = Setup {
+        lines_of: consoles.iter().copied().map(admin_lines).enumerate().collect(),
+        ..Setup::default()
+    };
+    let mut ensemble = Ensemble::prepare(workspace, &folder, &setup, &programs, &places)?;
     // Catch signals and forward them to the main thread, so that the servers are always stopped before this program
     // exits.
     let (asked_to_end, end) = mpsc::channel();
@@ -76,12 +85,34 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     ensemble.start()?;
     println!("starting {} servers of {}", options.servers, program.name());
     if wait(&mut ensemble, &end)? {
-        introduce(&ensemble, &folder)?;
+        introduce(&ensemble, &folder, &consoles)?;
         watch(&mut ensemble, &end)?;
     }
     println!("ending the servers");
     ensemble.stop(STOP_WITHIN)?;
     Ok(true)
+}
+
+/// Returns an admin port for each zebu server: from [`ADMIN_PORT`] on, or free ports if one of those is taken.
+fn console_ports(options: &Options) -> Result<Vec<u16>> {
+    if options.java {
+        return Ok(Vec::new());
+    }
+    let from = |first: u16| first..first + options.servers;
+    let first = if from(ADMIN_PORT).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()) {
+        ADMIN_PORT
+    } else {
+        ports::free_ports(options.servers)?
+    };
+    Ok(from(first).collect())
+}
+
+fn admin_lines(port: u16) -> Vec<String> {
+    vec![
+        "admin.enableServer=true".to_owned(),
+        "admin.serverAddress=127.0.0.1".to_owned(),
+        format!("admin.serverPort={port}"),
+    ]
 }
 
 /// Waits until all servers serve clients. Returns `false` if asked to stop before that.
@@ -103,7 +134,7 @@ fn wait(ensemble: &mut Ensemble, end: &mpsc::Receiver<()>) -> Result<bool> {
     ensemble.wait_until_all_serve(Duration::ZERO).map(|_| true)
 }
 
-fn introduce(ensemble: &Ensemble, folder: &Path) -> Result<()> {
+fn introduce(ensemble: &Ensemble, folder: &Path, consoles: &[u16]) -> Result<()> {
     println!("\n  id  leads  process  clients          log");
     for (member, role) in ensemble.members().iter().zip(ensemble.roles()) {
         println!(
@@ -121,6 +152,9 @@ fn introduce(ensemble: &Ensemble, folder: &Path) -> Result<()> {
         .map(|member| member.client().to_string())
         .collect();
     println!("\nclients connect to {}", addresses.join(","));
+    for (member, port) in ensemble.members().iter().zip(consoles) {
+        println!("console of {}:      http://127.0.0.1:{port}/console/", member.sid());
+    }
     if let Some(leader) = ensemble.leader().map(|leader| &ensemble.members()[leader]) {
         println!("kill the leader:   kill -9 {}", leader.pid().unwrap_or(0));
         println!("start it again:    {}", process::describe(&brief(leader)?));
