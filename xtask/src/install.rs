@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context as _, Result, bail};
 
 use crate::context::{Context, Tally};
-use crate::interop::{console, java_clients, kazoo, secure_clients};
+use crate::interop::{console, examples, java_clients, kazoo, secure_clients};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
@@ -34,6 +34,8 @@ pub enum Need {
     Go,
     /// The `ss` tool, which lists sockets.
     Iproute2,
+    /// Maven itself.
+    Maven,
     /// The tested 3.9 releases of Java ZooKeeper and their libraries, downloaded from Maven.
     MavenZooKeeper,
     /// The newest Java ZooKeeper 3.8 and its libraries, downloaded from Maven.
@@ -44,6 +46,8 @@ pub enum Need {
     Strace,
     /// Python 3 with its standard library.
     Python,
+    /// ruff and mypy, in a Python environment.
+    PythonLinters,
     /// Python's kazoo with its test suite.
     Kazoo,
     /// Chromium, and an accessibility checker for web pages.
@@ -68,11 +72,13 @@ impl Need {
             Self::SecureClients => "what C clients need for TLS",
             Self::Go => "Go",
             Self::Iproute2 => "iproute2",
+            Self::Maven => "Maven",
             Self::MavenZooKeeper => "Java ZooKeeper 3.9 from Maven",
             Self::MavenZooKeeper38 => "the newest Java ZooKeeper 3.8 from Maven",
             Self::JavaClientTests => "the tests of the Java client and of Curator",
             Self::Strace => "strace",
             Self::Python => "Python 3",
+            Self::PythonLinters => "ruff and mypy",
             Self::Kazoo => "Python's kazoo",
             Self::Kdc => "MIT's Kerberos",
             Self::Browser => "Chromium and axe-core",
@@ -98,6 +104,7 @@ impl Need {
             }
             Self::Go => answers("go", &["version"]),
             Self::Iproute2 => answers("ss", &["--version"]),
+            Self::Maven => answers("mvn", &["--version"]),
             Self::MavenZooKeeper => RELEASES_39
                 .iter()
                 .all(|version| version.maven_folder(workspace).exists()),
@@ -105,6 +112,7 @@ impl Need {
             Self::JavaClientTests => java_clients::libraries(workspace).exists(),
             Self::Strace => answers("strace", &["--version"]),
             Self::Python => answers("python3", &["--version"]),
+            Self::PythonLinters => examples::is_installed(workspace),
             Self::Kazoo => kazoo::is_installed(workspace),
             Self::Browser => answers("chromium", &["--version"]) && console::is_installed(workspace),
             Self::Kdc => ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"]
@@ -132,6 +140,13 @@ impl Need {
             Self::Iproute2 => &["iproute2"],
             Self::Strace => &["strace"],
             Self::Python => &["python3"],
+            Self::PythonLinters => {
+                if answers("python3", &["-c", "import venv, ensurepip"]) {
+                    &[]
+                } else {
+                    &["python3", "python3-venv"]
+                }
+            }
             Self::Browser => {
                 if answers("npm", &["--version"]) {
                     &["chromium"]
@@ -141,7 +156,7 @@ impl Need {
             }
             Self::Kdc => &["krb5-kdc", "krb5-admin-server", "krb5-user"],
             Self::Prometheus => &["prometheus"],
-            Self::MavenZooKeeper | Self::MavenZooKeeper38 | Self::JavaClientTests => {
+            Self::Maven | Self::MavenZooKeeper | Self::MavenZooKeeper38 | Self::JavaClientTests => {
                 if answers("mvn", &["--version"]) {
                     &[]
                 } else {
@@ -246,6 +261,7 @@ fn install_rest(context: &Context, need: Need) -> Result<()> {
             let folder = java_clients::libraries(context.workspace());
             copy_from_maven(context, need.what(), "java-clients", &folder, JavaVersion::Maven39)
         }
+        Need::PythonLinters => examples::install(context),
         Need::Kazoo => kazoo::install(context),
         Need::SecureClients => secure_clients::install(context),
         Need::Browser => console::install(context),
@@ -254,6 +270,7 @@ fn install_rest(context: &Context, need: Need) -> Result<()> {
         | Need::CClient
         | Need::Go
         | Need::Iproute2
+        | Need::Maven
         | Need::Strace
         | Need::Python
         | Need::Kdc

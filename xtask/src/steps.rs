@@ -87,6 +87,13 @@ pub const STEPS: &[Step] = &[
         run: interop::console::run,
     },
     Step {
+        name: "examples",
+        what: "the examples in Python, Rust and Java outlive a server; their Python code passes ruff and mypy",
+        needs: &[Need::Java, Need::Maven, Need::PythonLinters],
+        machine: Machine::Alone("the examples choose their ports without regard to other steps"),
+        run: interop::examples::run,
+    },
+    Step {
         name: "scripts",
         what: "zkServer.sh and zkCli.sh do what images and operators call them for, and print and end as Java's",
         needs: &[Need::Java, Need::DebianZooKeeper],

@@ -9,6 +9,7 @@ pub mod console;
 pub mod crash;
 pub mod datadir;
 pub mod differential;
+pub mod examples;
 pub mod java_clients;
 pub mod kazoo;
 pub(crate) mod kdc;
