@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use fastrand::Rng;
+
 use crate::BenchError;
 use crate::session::Session;
 use crate::wire::{self, Shape, Template};
@@ -82,8 +84,8 @@ impl Keys {
                 "keys: 1 to 100000000, data bytes: 0 to 1000000".to_owned(),
             ));
         }
-        let mut random = Random::new(1);
-        let data = (0..data_bytes).map(|_| random.next().to_be_bytes()[0]).collect();
+        let mut random = Rng::with_seed(1);
+        let data = (0..data_bytes).map(|_| random.u8(..)).collect();
         Ok(Self { count, data })
     }
 
@@ -129,7 +131,7 @@ pub(crate) struct Requests {
     create: Template,
     create_path_bytes: usize,
     created: u64,
-    random: Random,
+    random: Rng,
 }
 
 impl Requests {
@@ -150,7 +152,7 @@ impl Requests {
             create: Template::create(&prefix, CREATE_DIGITS, &keys.data),
             create_path_bytes: prefix.len() + CREATE_DIGITS,
             created: 0,
-            random: Random::new(session.id().unsigned_abs()),
+            random: Rng::with_seed(session.id().unsigned_abs()),
         })
     }
 
@@ -158,12 +160,12 @@ impl Requests {
     pub(crate) fn push(&mut self, out: &mut Vec<u8>, xid: i32) -> Op {
         let op = match self.mix {
             Mix::Only(op) => op,
-            Mix::Reads(share) if self.random.unit() < share => Op::Get,
+            Mix::Reads(share) if self.random.f64() < share => Op::Get,
             Mix::Reads(_) => Op::Set,
         };
         match op {
-            Op::Get => self.get.push(out, xid, self.random.below(self.keys)),
-            Op::Set => self.set.push(out, xid, self.random.below(self.keys)),
+            Op::Get => self.get.push(out, xid, self.random.u64(..self.keys)),
+            Op::Set => self.set.push(out, xid, self.random.u64(..self.keys)),
             Op::Create => {
                 self.create.push(out, xid, self.created);
                 self.created += 1;
@@ -182,40 +184,6 @@ impl Requests {
     }
 }
 
-/// A small pseudorandom generator (xorshift64*). The same seed produces the same requests.
-#[derive(Debug, Clone)]
-struct Random {
-    state: u64,
-}
-
-impl Random {
-    fn new(seed: u64) -> Self {
-        // The state must not be 0, so always set one bit. The constant spreads small seeds across many bits.
-        Self {
-            state: (seed ^ 0x9e37_79b9_7f4a_7c15) | 1,
-        }
-    }
-
-    fn next(&mut self) -> u64 {
-        self.state ^= self.state >> 12;
-        self.state ^= self.state << 25;
-        self.state ^= self.state >> 27;
-        self.state.wrapping_mul(0x2545_f491_4f6c_dd1d)
-    }
-
-    /// Returns a random number below `bound`. Uses a multiplication, which is faster than a division.
-    fn below(&mut self, bound: u64) -> u64 {
-        let wide = u128::from(self.next()) * u128::from(bound);
-        u64::try_from(wide >> 64).expect("the upper half of a product of two u64 fits a u64")
-    }
-
-    /// Returns a random number from 0 (inclusive) to 1 (exclusive).
-    fn unit(&mut self) -> f64 {
-        let thirty_two = u32::try_from(self.next() >> 32).expect("32 bits remain");
-        f64::from(thirty_two) / 4_294_967_296.0
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -228,17 +196,6 @@ mod tests {
         for text in ["", "mixed", "mixed:", "mixed:2", "mixed:-1", "mixed:NaN", "delete"] {
             assert!(text.parse::<Mix>().is_err(), "{text}");
         }
-    }
-
-    #[test]
-    fn random_keys_cover_the_whole_range() {
-        let mut random = Random::new(0);
-        let mut seen = [0; 10];
-        for _ in 0..10_000 {
-            seen[usize::try_from(random.below(10)).unwrap()] += 1;
-            assert!((0.0..1.0).contains(&random.unit()));
-        }
-        assert!(seen.iter().all(|&count| (800..1200).contains(&count)), "{seen:?}");
     }
 
     #[test]
