@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use http::{HeaderMap, Method, Uri};
+use percent_encoding::percent_decode_str;
 use zebu_tls::PeerCertificate;
 
 use crate::Body;
@@ -61,19 +62,16 @@ enum Plus {
 }
 
 fn decode(text: &str, plus: Plus) -> Option<String> {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        decoded.push(match byte {
-            b'%' => {
-                let mut digit = || char::from(bytes.next()?).to_digit(16);
-                u8::try_from(digit()? * 16 + digit()?).ok()?
-            }
-            b'+' if plus == Plus::IsBlank => b' ',
-            _ => byte,
-        });
+    // The library would leave an invalid escape sequence as it is.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(decoded).ok()
+    let text = match plus {
+        Plus::IsPlus => text,
+        Plus::IsBlank => &text.replace('+', " "),
+    };
+    Some(percent_decode_str(text).decode_utf8().ok()?.into_owned())
 }
 
 #[cfg(test)]
@@ -86,16 +84,16 @@ mod tests {
 
     #[test]
     fn path_and_parameters_are_decoded() {
-        let (path, query) = target("/commands/ru%6Fk+x?a=1&&b+c=%C3%A4%26&a=2&d").unwrap();
+        let (path, query) = target("/commands/ru%6Fk+x?a=1&&b+c=%C3%A4%26%2B&a=2&d").unwrap();
         assert_eq!(path, "/commands/ruok+x");
         let pairs: Vec<_> = query.iter().map(|(name, value)| (&**name, &**value)).collect();
-        assert_eq!(pairs, [("a", "1"), ("b c", "ä&"), ("a", "2"), ("d", "")]);
+        assert_eq!(pairs, [("a", "1"), ("b c", "ä&+"), ("a", "2"), ("d", "")]);
         assert_eq!(target("http://host:8080").unwrap().0, "/");
     }
 
     #[test]
     fn invalid_escape_sequences_are_refused() {
-        for text in ["/%", "/%4", "/%zz", "/%+1", "/%ff", "/?a=%e4", "*"] {
+        for text in ["/%", "/%4", "/%zz", "/%%41", "/%+1", "/%ff", "/?a=%e4", "*"] {
             assert_eq!(target(text), None, "{text}");
         }
     }

@@ -300,28 +300,14 @@ fn nearest(name: &str) -> Option<&'static str> {
     if name == "rmr" {
         return Some("deleteall");
     }
+    let name = name.into_bytes();
+    let distance = |known: Vec<u8>| strsim::generic_levenshtein(&name, &known);
     COMMANDS
         .iter()
-        .map(|spec| (distance(&name, &spec.name.to_ascii_lowercase()), spec.name))
+        .map(|spec| (distance(spec.name.to_ascii_lowercase().into_bytes()), spec.name))
         .filter(|(distance, _)| *distance <= 2 && *distance < name.len())
         .min()
         .map(|(_, name)| name)
-}
-
-/// Returns the edit distance between two strings: how many letters must be inserted, removed or replaced to make them
-/// equal.
-fn distance(a: &str, b: &str) -> usize {
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for (i, x) in a.bytes().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = i + 1;
-        for (j, y) in b.bytes().enumerate() {
-            let replaced = diagonal + usize::from(x != y);
-            diagonal = row[j + 1];
-            row[j + 1] = replaced.min(row[j] + 1).min(diagonal + 1);
-        }
-    }
-    row[b.len()]
 }
 
 /// What to do with extra words after a command's last argument.

@@ -21,25 +21,17 @@ pub(crate) fn each_seed(runs: u64, test: impl Fn(&mut Random)) {
     }
 }
 
-/// A SplitMix64 random number generator.
-pub(crate) struct Random(u64);
+/// Seeded random choices.
+pub(crate) struct Random(fastrand::Rng);
 
 impl Random {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        Self(fastrand::Rng::with_seed(seed))
     }
 
     /// Returns a random number below `end`.
     pub(crate) fn below(&mut self, end: usize) -> usize {
-        (self.next() % end as u64) as usize
+        self.0.usize(..end)
     }
 
     /// Returns `true` with probability 1/`n`.
@@ -65,7 +57,7 @@ pub(crate) fn settings(random: &mut Random) -> Settings {
         digest: !random.one_in(8),
         close_session_txn: !random.one_in(4),
         create2_txns_in_multi: random.one_in(4),
-        hash_seed: random.next(),
+        hash_seed: random.0.u64(..),
         ..Settings::default()
     }
 }
