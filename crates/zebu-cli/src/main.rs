@@ -16,7 +16,7 @@ mod status;
 
 use std::process::ExitCode;
 
-use clap::{Args, FromArgMatches, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
 /// The global allocator. mimalloc is fast and memory-efficient when several threads make many long-lived allocations,
 /// as they do in a server.
@@ -47,19 +47,8 @@ enum Command {
     Word(status::Word),
 }
 
-/// A fast path for parsing `zebu serve`, which saves startup time by not building parsers for the other subcommands.
-/// Returns `None` if the full parser is needed: for other subcommands, help requests and invalid arguments.
-fn parse_serve() -> Option<serve::Serve> {
-    let mut arguments = std::env::args_os().skip(1).peekable();
-    if arguments.peek()? != "serve" {
-        return None;
-    }
-    let parser = serve::Serve::augment_args(clap::Command::new("serve"));
-    serve::Serve::from_arg_matches(&parser.try_get_matches_from(arguments).ok()?).ok()
-}
-
 fn main() -> ExitCode {
-    match parse_serve().map_or_else(|| Cli::parse().command, Command::Serve) {
+    match Cli::parse().command {
         Command::Health(health) => health.run(),
         Command::Serve(serve) => serve.run(),
         Command::CheckConfig(check) => check.run(),
