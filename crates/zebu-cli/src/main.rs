@@ -15,6 +15,7 @@ mod size;
 mod status;
 
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
 
@@ -26,9 +27,17 @@ use clap::{Parser, Subcommand};
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// What `--version` prints after the program's name. Scripts read the first line.
+static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
+    let reported = zebu_server::version();
+    let release = reported.split('-').next().unwrap_or_default();
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("ZEBU_SOURCE_COMMIT"));
+    format!("{version}\ncommit {commit}\nbehaves like Apache ZooKeeper {release}")
+});
+
 /// A ZooKeeper-compatible coordination service that needs no JVM.
 #[derive(Parser)]
-#[command(version, about, long_about = None, arg_required_else_help = true)]
+#[command(version, long_version = LONG_VERSION.as_str(), about, long_about = None, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,

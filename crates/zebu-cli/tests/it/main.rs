@@ -13,3 +13,4 @@ mod shell;
 mod signals;
 mod status;
 mod tls;
+mod version;
