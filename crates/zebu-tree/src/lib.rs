@@ -23,6 +23,7 @@ mod body;
 mod children;
 mod depth;
 mod digest;
+mod edit;
 mod hash;
 mod heap;
 mod hidden_ttl;

@@ -1,265 +1,28 @@
-//! Handles transactions in flight: those that this server has created or received from the leader, but has not applied
-//! yet. This module logs them, applies them once they are committed, and sends the replies. They remain in flight even
-//! if the server stops leading or following.
+//! Applies transactions once they are committed, and sends the replies.
 
-use alloc::collections::VecDeque;
 use core::cell::{RefCell, RefMut};
 use core::ops::DerefMut;
 
 use zebu_proto::client::ReplyHeader;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Millis, OpCode, SessionId, Xid, Zxid};
-use zebu_tree::{Change, Changes, Outcome, Rights, Settings, Tree, Verdict};
+use zebu_tree::{Change, Changes, Outcome, Rights, Settings, Verdict};
 
 use super::clients::Key;
 use super::closing::ENDING_TIMEOUT_MS;
 use super::connect::response;
 use super::deciding::Deciding;
-use super::digests::{Digests, digests_from};
-use super::learn::AppendError;
-use super::requests::{PendingKind, Requester, encode_reply};
-use super::sessions_in_flight::SessionsInFlight;
+use super::history::InFlight;
+use super::reply::encode_reply;
+use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
 use crate::connection::{Answered, Close, ConnId, Connection, Outputs};
 use crate::host::{Host, Progress, Stopped};
-use crate::log_batch::{KEPT_BYTES_MAX, LogBatch};
 use crate::read::{After, Reader, Replica, WatchAccess};
 use crate::watch::WatchTable;
 
-/// A transaction in flight, and the client waiting for it.
-pub(super) struct InFlight {
-    pub(super) record: TxnRecord,
-    pub(super) requester: Option<Requester>,
-}
-
-/// The transactions that this server has created or received from a leader, but has not applied yet.
-pub(super) struct History {
-    /// The last transaction prepared by this server or received from a leader.
-    pub(super) last_prepared: Zxid,
-    pub(super) committed: Zxid,
-    /// The last transaction that was applied.
-    pub(super) applied: Zxid,
-    /// Number of applied transactions.
-    pub(super) applied_count: u64,
-    pub(super) in_flight: VecDeque<InFlight>,
-    sessions_in_flight: SessionsInFlight,
-    pub(super) log: LogBatch,
-    /// An empty batch, kept to reuse its memory.
-    spare: LogBatch,
-    /// Whether a batch is being made durable.
-    is_logging: bool,
-    /// The last durable transaction in this server's log.
-    logged: Zxid,
-    /// Whether the files on disk, together with the pending log writes, are enough to restore the tree. After a tree is
-    /// received from a leader, this is `false` until that tree is saved to disk.
-    is_from_disk: bool,
-    pub(super) digests: Digests,
-    /// The initial zxid (counter 0) of the latest epoch in which this server had a leader. No transaction has this
-    /// zxid, but a client may present it as its last seen zxid, because Java leaders send it to clients.
-    pub(super) begun: Zxid,
-}
-
-impl History {
-    pub(super) fn new(tree: &Tree) -> Self {
-        let last = tree.last_zxid();
-        let replayed = tree.replayed();
-        Self {
-            last_prepared: last,
-            committed: last,
-            applied: last,
-            applied_count: 0,
-            in_flight: VecDeque::new(),
-            sessions_in_flight: SessionsInFlight::default(),
-            log: LogBatch::default(),
-            spare: LogBatch::default(),
-            is_logging: false,
-            logged: last,
-            is_from_disk: true,
-            digests: Digests {
-                from: digests_from(replayed.is_fuzzy),
-                divergences: replayed.divergences,
-                last_divergence: replayed.first,
-            },
-            begun: Zxid::ZERO,
-        }
-    }
-
-    /// Resets the transaction state after the tree has been replaced. `is_fuzzy` means that the tree was copied while
-    /// writes continued, so it may contain some effects of later transactions.
-    pub(super) fn replace(&mut self, tree: &Tree, is_fuzzy: bool) {
-        let last = tree.last_zxid();
-        let replayed = tree.replayed();
-        self.digests.from = digests_from(is_fuzzy || replayed.is_fuzzy);
-        self.digests.divergences += replayed.divergences;
-        self.digests.last_divergence = replayed.first.or(self.digests.last_divergence);
-        self.in_flight.clear();
-        self.sessions_in_flight.clear();
-        self.log.clear();
-        self.is_from_disk = false;
-        self.last_prepared = last;
-        self.committed = last;
-        self.applied = last;
-    }
-
-    /// Detaches the waiting clients from all in-flight transactions, and returns those clients. Called when the server
-    /// stops leading, following or observing.
-    pub(super) fn take_requesters(&mut self) -> impl Iterator<Item = Requester> + '_ {
-        // Reset `last_prepared` to the last actual transaction. It may currently hold the epoch's initial zxid (counter
-        // 0), which is not a transaction.
-        let last = self.in_flight.back();
-        self.last_prepared = last.map_or(self.applied, |in_flight| in_flight.record.header.zxid);
-        self.in_flight
-            .iter_mut()
-            .filter_map(|in_flight| in_flight.requester.take())
-    }
-
-    /// Appends a transaction to the log and marks it as in flight. Returns its length in bytes.
-    #[inline]
-    pub(super) fn enter(&mut self, record: TxnRecord, requester: Option<Requester>) -> usize {
-        self.last_prepared = record.header.zxid;
-        let len = self.log.push(&record);
-        self.in_flight.push_back(InFlight { record, requester });
-        len
-    }
-
-    /// Removes the most recently added transaction.
-    pub(super) fn withdraw(&mut self) {
-        self.in_flight.pop_back();
-        self.log.pop();
-    }
-
-    /// Appends a transaction received from a leader to the log, unchanged, and marks it as in flight.
-    pub(super) fn append(&mut self, zxid: Zxid, txn: &[u8]) -> Result<(), AppendError> {
-        let record = TxnRecord::decode(txn).map_err(AppendError::Unreadable)?;
-        if record.header.zxid != zxid {
-            return Err(AppendError::Other(record.header.zxid));
-        }
-        self.log.push_raw(zxid, txn);
-        self.last_prepared = zxid;
-        self.in_flight.push_back(InFlight {
-            record,
-            requester: None,
-        });
-        Ok(())
-    }
-
-    /// Keeps a batch's buffers for reuse by the next batch.
-    fn keep(&mut self, mut batch: LogBatch) {
-        batch.clear();
-        self.spare = batch;
-    }
-
-    /// Takes the next transaction to apply, if there is one.
-    #[inline]
-    pub(super) fn next_committed(&mut self) -> Option<InFlight> {
-        let committed = self.committed;
-        let next = self
-            .in_flight
-            .pop_front_if(|front| front.record.header.zxid <= committed);
-        if self.in_flight.is_empty() {
-            self.sessions_in_flight.clear();
-            self.in_flight.shrink_to(KEPT_BYTES_MAX / size_of::<InFlight>());
-        }
-        next
-    }
-
-    /// Returns whether there is a transaction to apply.
-    pub(super) fn has_committed(&self) -> bool {
-        let front = self.in_flight.front();
-        front.is_some_and(|front| front.record.header.zxid <= self.committed)
-    }
-
-    /// Returns the last committed transaction, whether or not it has been applied yet.
-    pub(super) fn last_committed(&self) -> Zxid {
-        let committed = self
-            .in_flight
-            .partition_point(|in_flight| in_flight.record.header.zxid <= self.committed);
-        match committed.checked_sub(1) {
-            Some(last) => self.in_flight[last].record.header.zxid,
-            None => self.applied,
-        }
-    }
-
-    /// Returns the session's most recent unapplied transaction.
-    pub(super) fn last_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
-        self.sessions_in_flight.last_of(session, &self.in_flight, self.applied)
-    }
-}
-
 impl<C: Connection> Node<C> {
     // The log.
-
-    /// Returns whether any transaction is not durable yet.
-    #[must_use]
-    pub fn is_logging(&self) -> bool {
-        self.common.history.is_logging || self.has_log()
-    }
-
-    /// Returns whether a new batch can be logged: there are transactions to log, and no other batch is being logged.
-    #[must_use]
-    pub fn may_log(&self) -> bool {
-        !self.common.history.is_logging && self.has_log()
-    }
-
-    /// Starts writing the next batch of transactions to the log. If the batch becomes durable during this call, returns
-    /// its last zxid. Otherwise returns `None`.
-    ///
-    /// # Errors
-    /// If the log cannot be written.
-    pub fn write_log<H: Host<Conn = C>>(&mut self, host: &mut H) -> Result<Option<Zxid>, Stopped> {
-        let Some(batch) = self.next_batch() else {
-            return Ok(None);
-        };
-        self.common.history.is_logging = true;
-        self.common.log_room_bytes = self.common.log_room_bytes.saturating_sub(batch.disk_bytes());
-        Ok(host.log(batch)?.and_then(|batch| self.logged(batch)))
-    }
-
-    /// Discards the next batch of transactions instead of writing it to disk. This is for observers that run without a
-    /// transaction log. Returns the batch's last zxid.
-    pub fn skip_log(&mut self) -> Option<Zxid> {
-        let batch = self.next_batch()?;
-        let last = batch.last_zxid();
-        self.common.history.keep(batch);
-        last
-    }
-
-    fn next_batch(&mut self) -> Option<LogBatch> {
-        self.may_log().then(|| {
-            let spare = core::mem::take(&mut self.common.history.spare);
-            self.take_log(spare)
-        })
-    }
-
-    /// Records that a batch passed to [`Host::log`] is durable. Returns its last transaction.
-    pub fn logged(&mut self, batch: LogBatch) -> Option<Zxid> {
-        let history = &mut self.common.history;
-        history.is_logging = false;
-        let last = batch.last_zxid();
-        history.logged = last.unwrap_or(history.logged);
-        history.keep(batch);
-        last
-    }
-
-    /// Returns the last durable transaction in this server's log.
-    #[must_use]
-    pub const fn last_logged(&self) -> Zxid {
-        self.common.history.logged
-    }
-
-    /// Marks the in-memory tree as consistent with the files on disk. Call this after replacing either the tree or the
-    /// files. `last` is the last transaction in the log.
-    pub const fn log_ends_with(&mut self, last: Zxid) {
-        self.common.history.logged = last;
-        self.common.history.is_from_disk = true;
-    }
-
-    /// Returns whether the files on disk, together with the pending log writes, are enough to restore the tree. After a
-    /// tree is received from a leader, this is `false` until [`Node::log_ends_with`] is called.
-    #[must_use]
-    pub const fn is_from_disk(&self) -> bool {
-        self.common.history.is_from_disk
-    }
 
     // Commits.
 

@@ -3,9 +3,11 @@
 //! A [`Node`] consists of state shared by all roles and state specific to the current role (the `duty` field). The main
 //! submodules are:
 //!
-//! - `requests` receives client requests and, on a leader or standalone server, turns writes into transactions.
+//! - `requests` receives client requests.
+//! - `prepare`, on a leader or standalone server, turns writes into transactions.
 //! - `learn` forwards a learner's writes to the leader, and receives the resulting proposals.
-//! - `commit` applies committed transactions, in the same way for all roles.
+//! - `history` keeps and logs the transactions in flight.
+//! - `commit` applies committed transactions, in the same way for all roles. `reply` encodes their replies.
 //!
 //! When the server leaves a role, it closes all client connections and drops that role's state, but keeps the
 //! transactions that are in flight.
@@ -18,8 +20,8 @@ use zebu_tree::{Divergence, Settings, UnfinishedRestore};
 
 use self::clients::{Clients, Key};
 use self::closing::ending_sessions;
-use self::commit::History;
 use self::deciding::{Deciding, Leading};
+use self::history::History;
 use self::learn::Learning;
 use self::reconfig::Membership;
 use self::requests::{Abandoned, PendingKind};
@@ -38,10 +40,13 @@ mod connect;
 mod deciding;
 mod digests;
 pub(crate) mod forwarded;
+mod history;
 pub(crate) mod learn;
 mod local;
+mod prepare;
 pub(crate) mod reconfig;
 mod refusal;
+mod reply;
 pub(crate) mod requests;
 pub(crate) mod restore;
 mod sessions_in_flight;

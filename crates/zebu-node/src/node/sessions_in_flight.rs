@@ -4,7 +4,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 
 use zebu_proto::{SessionId, Zxid};
 
-use super::commit::InFlight;
+use super::history::InFlight;
 
 /// An index of in-flight transactions, keyed by session.
 ///

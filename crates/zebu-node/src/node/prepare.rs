@@ -1,0 +1,227 @@
+//! Turns writes into transactions, on a leader or a standalone server.
+
+use zebu_proto::client::Request;
+use zebu_proto::txn::TxnRecord;
+use zebu_proto::{Epoch, ErrorCode, Id, OpCode, SessionId, Xid, Zxid};
+use zebu_tree::RequestContext;
+
+use super::deciding::Deciding;
+use super::history::History;
+use super::local::makes_ephemeral;
+use super::reconfig::Change;
+use super::refusal::Refusal;
+use super::reply::Create2Elements;
+use super::requests::{PendingKind, Requester, SessionRequest};
+use super::restore::disturbs_restore;
+use super::{Common, LearnerKey, Now, Owner};
+use crate::connection::Connection;
+use crate::read::Replica;
+
+impl Deciding {
+    /// Turns a write from one of this server's own clients into a transaction.
+    pub(super) fn write<C: Connection>(
+        &mut self,
+        common: &mut Common<C>,
+        replica: &Replica,
+        requester: Requester,
+        op: OpCode,
+        request: &SessionRequest<'_>,
+        now: Now,
+    ) -> PendingKind {
+        if self.endings.contains(request.session) {
+            // An error transaction would overtake the closeSession transaction, which is not prepared yet.
+            return PendingKind::Refused(ErrorCode::SessionExpired);
+        }
+        match self.decide(common, replica, Some(requester), op, request, now) {
+            Ok(create2) => PendingKind::Write(create2),
+            Err(error) => PendingKind::Refused(error),
+        }
+    }
+
+    /// Creates the transaction for a request. Returns an error code if the request is rejected without creating one.
+    ///
+    /// For a multi, returns the positions of the create2 operations, so that the caller can include a `Stat` in their
+    /// results. The transaction itself does not identify them, because a create2 in a multi is usually logged as a
+    /// plain create.
+    pub(super) fn decide<C: Connection>(
+        &mut self,
+        common: &mut Common<C>,
+        replica: &Replica,
+        requester: Option<Requester>,
+        op: OpCode,
+        request: &SessionRequest<'_>,
+        now: Now,
+    ) -> Result<Create2Elements, ErrorCode> {
+        let SessionRequest {
+            session,
+            ids,
+            xid,
+            body,
+            ..
+        } = *request;
+        let is_live = common.clients.sessions.is_live(session);
+        if op == OpCode::CloseSession && is_live {
+            self.close_session(common, replica, session, xid, requester, now);
+            return Ok(Create2Elements::default());
+        }
+        let request = Request::decode(op, body);
+        let create2 = request.as_ref().map(Create2Elements::of).unwrap_or_default();
+        let owns_nothing = |request: &Request<'_>| !makes_ephemeral(request);
+        let may_write = is_live || request.as_ref().is_ok_and(owns_nothing) && self.may_be_local(common, session);
+        let context = self.context(&common.history, session, xid, ids, may_write, now);
+        let record = match request {
+            Ok(Request::Reconfig {
+                joining,
+                leaving,
+                new_members,
+                config_id,
+            }) => {
+                let change = Change {
+                    joining: joining.as_deref(),
+                    leaving: leaving.as_deref(),
+                    new_members: new_members.as_deref(),
+                    config_id,
+                };
+                self.reconfig(&common.config, replica, &context, &change)
+            }
+            Ok(Request::CloseSession) => self.pending.refuse(&context, ErrorCode::SessionExpired),
+            Ok(request) => self.pending.prepare(replica.tree(), &context, &request),
+            // As in Java ZooKeeper, an undecodable multi produces an error transaction, whereas other undecodable
+            // requests are rejected without a transaction.
+            Err(_) if op == OpCode::Multi => self.pending.refuse(&context, ErrorCode::MarshallingError),
+            Err(_) => return Err(ErrorCode::MarshallingError),
+        };
+        let history = &mut common.history;
+        let len = self.propose(history, record, requester);
+        if len > common.settings.record_bytes_max() {
+            // Refuse the request, because its log record would be too long for any server to read back.
+            history.withdraw();
+            let context = RequestContext {
+                session_is_live: is_live,
+                ..context
+            };
+            let record = self.pending.refuse_last(&context, ErrorCode::BadArguments);
+            history.enter(record, requester);
+        }
+        Ok(create2)
+    }
+
+    /// Returns whether `session` could be a live local session on some server, in which case its writes are accepted.
+    ///
+    /// This server can verify only its own local sessions. For a session created by another server, it trusts that
+    /// server to have verified the session before forwarding the write.
+    ///
+    /// Returns `false` for a global session that ended recently, because a lagging learner may still forward writes for
+    /// it. Those writes must be rejected, although Java ZooKeeper executes them.
+    fn may_be_local<C: Connection>(&self, common: &Common<C>, session: SessionId) -> bool {
+        let leading = self.leading.as_ref();
+        let was_global = leading.is_some_and(|leading| leading.recently_ended.contains(session));
+        let clients = &common.clients;
+        if !common.config.local_sessions || was_global || clients.sessions.handle(session).is_some() {
+            return false;
+        }
+        !common.has_made(session) || clients.local.is_live(session)
+    }
+
+    pub(super) fn learner_request<C: Connection>(
+        &mut self,
+        common: &mut Common<C>,
+        replica: &Replica,
+        learner: LearnerKey,
+        request: &SessionRequest<'_>,
+        now: Now,
+    ) -> Result<(), ErrorCode> {
+        let is_partly_restored = self.is_partly_restored(common);
+        let Some(leading) = &mut self.leading else {
+            return Err(ErrorCode::Unimplemented);
+        };
+        let SessionRequest { session, .. } = *request;
+        let op = OpCode::from_i32(request.op).ok_or(ErrorCode::Unimplemented)?;
+        let is_live = common.clients.sessions.is_live(session);
+        match op {
+            OpCode::CreateSession if self.endings.contains(session) => return Err(ErrorCode::SessionExpired),
+            OpCode::CreateSession => {
+                let timeout = request.body.first_chunk().ok_or(ErrorCode::MarshallingError)?;
+                let timeout_ms = i32::from_be_bytes(*timeout);
+                leading.owners.insert(session, Owner::Learner(learner));
+                if is_live {
+                    // The learner is asking to create a session that already exists. Leave the session unchanged, but
+                    // still create a transaction, because the learner is waiting for one with this request's xid.
+                    self.record_session(common, session, request.xid, timeout_ms, None, now);
+                } else {
+                    self.create_session(common, session, timeout_ms, None, now);
+                }
+                return Ok(());
+            }
+            // Accept closeSession from any learner, not just the session's recorded owner, because the client may have
+            // moved to this learner since the owner was recorded.
+            OpCode::CloseSession => {}
+            _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
+            // The leader cannot disconnect a learner's client, so it carries out the deletes that reach it.
+            _ if common.refusal(replica.tree(), op, request.body) == Some(Refusal::Error) => {
+                return Err(ErrorCode::NotReadOnly);
+            }
+            _ if is_partly_restored && disturbs_restore(op, request.body) => {
+                return Err(ErrorCode::NotReadOnly);
+            }
+            _ => {
+                let asked_by = Owner::Learner(learner);
+                if is_live && *leading.owners.entry(session).or_insert(asked_by) != asked_by {
+                    return Err(ErrorCode::SessionMoved);
+                }
+            }
+        }
+        self.decide(common, replica, None, op, request, now).map(|_| ())
+    }
+
+    pub(super) fn refuse<C: Connection>(
+        &mut self,
+        common: &mut Common<C>,
+        request: &SessionRequest<'_>,
+        error: ErrorCode,
+        now: Now,
+    ) {
+        let history = &mut common.history;
+        let context = self.context(history, request.session, request.xid, request.ids, true, now);
+        let record = self.pending.refuse(&context, error);
+        self.propose(history, record, None);
+    }
+
+    /// Returns the zxid for the next transaction. The counter in the low 32 bits never overflows. A standalone server
+    /// starts a new epoch just before the counter runs out. In an ensemble, the leader is asked to step down well
+    /// before then.
+    fn next_zxid(&self, history: &History) -> Zxid {
+        let last = history.last_prepared;
+        if last.counter() >= u32::MAX - 1 && self.leading.is_none() {
+            Zxid::epoch_start(Epoch(last.epoch().0 + 1)).next()
+        } else {
+            last.next()
+        }
+    }
+
+    pub(super) fn context<'a>(
+        &self,
+        history: &History,
+        session: SessionId,
+        cxid: Xid,
+        ids: &'a [Id],
+        session_is_live: bool,
+        now: Now,
+    ) -> RequestContext<'a> {
+        RequestContext {
+            session,
+            cxid,
+            zxid: self.next_zxid(history),
+            time: now.wall,
+            ids,
+            session_is_live,
+        }
+    }
+
+    /// Appends a new transaction to the log and marks it as in flight. Returns its length in bytes.
+    pub(super) fn propose(&self, history: &mut History, record: TxnRecord, requester: Option<Requester>) -> usize {
+        let next = self.next_zxid(history);
+        assert_eq!(record.header.zxid, next, "transactions must be consecutive");
+        history.enter(record, requester)
+    }
+}
