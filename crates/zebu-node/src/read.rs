@@ -185,7 +185,7 @@ impl Replica {
             out.reply(ReplyHeader::error(xid, Zxid(-1), ErrorCode::Unimplemented), |_| {});
             return After::Close;
         };
-        if matches!(op, OpCode::SetWatches | OpCode::SetWatches2) {
+        if op.sets_watches() {
             let mut position = LostWatchesPosition::default();
             loop {
                 let resumed = self.read_set_watches(watches, reader, xid, op.code(), body, &mut position, out);
@@ -548,7 +548,7 @@ impl Replica {
         position: &mut LostWatchesPosition,
         out: &mut Rope,
     ) -> WatchesResumed {
-        let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::SetWatches | OpCode::SetWatches2));
+        let op = OpCode::from_i32(op).filter(|op| op.sets_watches());
         // The watches in a request are registered in batches, one batch per call. An invalid request must not register
         // any of them, so validate the whole request on the first call.
         let is_first = *position == LostWatchesPosition::default();

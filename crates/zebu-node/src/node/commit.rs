@@ -22,10 +22,6 @@ use crate::read::{After, Reader, Replica, WatchAccess};
 use crate::watch::WatchTable;
 
 impl<C: Connection> Node<C> {
-    // The log.
-
-    // Commits.
-
     /// Completes pending requests on a standalone server: logs the prepared transactions, applies the durable ones, and
     /// sends the replies. No confirmation from other servers is needed.
     ///

@@ -124,7 +124,8 @@ impl<C: Connection> Node<C> {
         if is_closing {
             return Some(PendingKind::Refused(ErrorCode::SessionExpired));
         }
-        if !is_create(op) || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
+        let may_create = op.is_create() || op == OpCode::Multi;
+        if !may_create || !Request::decode(op, request.body).is_ok_and(|request| makes_ephemeral(&request)) {
             return None;
         }
         // The request creates an ephemeral node, which only a global session can own. If session upgrades are disabled,
@@ -210,13 +211,6 @@ impl RecentlyEndedSessions {
             self.next = now.plus(self.kept_ms);
         }
     }
-}
-
-const fn is_create(op: OpCode) -> bool {
-    matches!(
-        op,
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl | OpCode::Multi
-    )
 }
 
 /// Returns whether a write creates an ephemeral node.
