@@ -1,5 +1,6 @@
 //! The `zebu` command-line program.
 
+mod allocator;
 mod check_config;
 mod date;
 mod doctor;
@@ -17,14 +18,6 @@ mod status;
 use std::process::ExitCode;
 
 use clap::{Args, FromArgMatches, Parser, Subcommand};
-
-/// The global allocator. mimalloc is fast and memory-efficient when several threads make many long-lived allocations,
-/// as they do in a server.
-///
-/// Transparent huge pages are disabled with the `no_thp` feature, because each thread would occupy a whole huge page.
-/// In measurements, they raised idle memory use from 1 MB to 10 MB and gave no speedup under load.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A ZooKeeper-compatible coordination service that needs no JVM.
 #[derive(Parser)]
