@@ -96,6 +96,8 @@ pub struct WatchTable<C> {
     fired: WatchesFired,
     /// Total length of the watched paths.
     path_bytes: usize,
+    /// See [`WatchTable::cap_memory`].
+    bytes_cap: u64,
 }
 
 /// A connection with watches.
@@ -303,6 +305,7 @@ impl<C: Connection> WatchTable<C> {
             recursive: 0,
             fired: WatchesFired::default(),
             path_bytes: 0,
+            bytes_cap: u64::MAX,
         }
     }
 

@@ -12,6 +12,8 @@ use crate::config::Config;
 
 /// Part of `ulimit -d` that is set aside for the stacks of threads, which count in full even if they are not used.
 const STACKS_BYTES: u64 = 32 << 20;
+/// The process is measured whenever the tree has grown by this much, because a fast writer outruns any interval.
+const UNMEASURED_BYTES_MAX: u64 = 2 << 20;
 /// Least time between two warnings of the same kind. Clients that delete and create at the limit cross it all the time.
 const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -33,6 +35,8 @@ struct Limit {
 #[derive(Default)]
 struct State {
     used: MemoryUse,
+    /// The smallest size of the tree since it last caused a measurement of the process.
+    tree_bytes_min: u64,
     level: Level,
     /// The level that was last logged, and when.
     logged: (Level, Option<Instant>),
@@ -116,6 +120,11 @@ impl MemoryLimit {
         let Some(Limit { source, .. }) = self.limit else { return };
         let mut state = self.state.lock();
         change(&mut state.used);
+        state.tree_bytes_min = state.tree_bytes_min.min(state.used.tree);
+        if state.used.tree - state.tree_bytes_min >= UNMEASURED_BYTES_MAX {
+            state.tree_bytes_min = state.used.tree;
+            state.used.process = process_bytes().unwrap_or(state.used.process);
+        }
         let (shares, used) = (self.shares, state.used);
         state.level = if shares.is_short(used, state.level == Level::GrowthRefused) {
             Level::GrowthRefused
@@ -149,8 +158,8 @@ fn find(configured: Option<u64>) -> Option<Limit> {
     let limits = [
         control_group_bytes().map(|bytes| limit(bytes, bytes, "control group")),
         soft(Resource::DATA).map(|bytes| limit(bytes, bytes - STACKS_BYTES.min(bytes / 2), "ulimit -d")),
-        // Allocators reserve much more address space than they use.
-        soft(Resource::AS).map(|bytes| limit(bytes, bytes / 4, "ulimit -v")),
+        // The program, the stacks and unused reservations take address space too.
+        soft(Resource::AS).map(|bytes| limit(bytes, bytes / 2, "ulimit -v")),
     ];
     limits.into_iter().flatten().min_by_key(|limit| limit.usable)
 }

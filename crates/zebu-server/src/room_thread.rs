@@ -110,7 +110,13 @@ fn measure_memory(shared: &Shared) -> bool {
     if shared.memory.is_critical() {
         leftovers::return_memory();
     }
-    shared.memory.used().process > limit / 4
+    let process = shared.memory.used().process;
+    shared
+        .watches
+        .0
+        .lock()
+        .cap_memory(shared.memory.shares.headroom(process));
+    process > limit / 4
 }
 
 fn purge(shared: &Shared, retain: u64) {

@@ -2,6 +2,9 @@
 
 use std::fs;
 use std::io::Write as _;
+use std::process::Command;
+
+use zebu_testkit::process::Process;
 
 use super::*;
 
@@ -12,6 +15,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("large nodes from many clients fill the memory", THREE, |servers| {
         nodes(servers, 12, 500_000)
     }),
+    scenario("values of changing sizes fill the memory", THREE, changing_sizes),
+    scenario("ulimit -d is found and kept", ONE, under_ulimit),
     scenario("watches fill the memory", ONE, watches),
     scenario("the voter with the least memory bounds the tree", THREE, small_follower),
 ];
@@ -66,6 +71,40 @@ fn nodes(servers: &mut Servers, clients: usize, bytes: usize) -> Result<()> {
         servers.until_create_gives(index, 0)?;
         check_peak(servers, index, LIMIT_MIB)
     })
+}
+
+/// Fills the memory again and again, and deletes most nodes each time. What is left keeps memory from being reused.
+fn churn(session: &mut Session) -> Result<()> {
+    for (round, bytes) in [32_000, 300_000, 1_000_000, 5000].into_iter().enumerate() {
+        let first = round * 1_000_000;
+        let count = until_refused(session, |number| {
+            create(first + number, bytes - number * 7919 % (bytes / 2))
+        })?;
+        send_all(
+            session,
+            (first..first + count).filter(|number| number % 10 > 0).map(delete),
+        )?;
+    }
+    Ok(())
+}
+
+fn changing_sizes(servers: &mut Servers) -> Result<()> {
+    churn(&mut servers.session(2)?)?;
+    (0..3).try_for_each(|index| check_peak(servers, index, LIMIT_MIB))
+}
+
+fn under_ulimit(servers: &mut Servers) -> Result<()> {
+    servers.kill(0)?;
+    let member = servers.ensemble.member(0);
+    let file = member.folder().join("zoo.cfg");
+    fs::write(&file, fs::read_to_string(&file)?.replace("memoryLimitInKb", "#"))?;
+    let (plain, mut limited) = (member.command()?, Command::new("prlimit"));
+    limited
+        .arg(format!("--data={}", LIMIT_MIB * MIB))
+        .arg(plain.get_program())
+        .args(plain.get_args());
+    let _server = Process::spawn("zebu", &mut limited, &member.log())?;
+    churn(&mut servers.session(0)?)
 }
 
 fn watches(servers: &mut Servers) -> Result<()> {

@@ -64,7 +64,13 @@ impl MemoryShares {
     /// Returns whether a process of this size must not take more memory for anything that can wait.
     #[must_use]
     pub const fn is_critical(self, process: u64) -> bool {
-        process > self.limit / 8 * 7
+        self.headroom(process) == 0
+    }
+
+    /// Returns by how many bytes a process of this size can grow before it [is critical](Self::is_critical).
+    #[must_use]
+    pub const fn headroom(self, process: u64) -> u64 {
+        (self.limit / 8 * 7).saturating_sub(process)
     }
 
     /// Returns how many bytes the watches may take. Watches alone cannot stop writes, and a full tree leaves some room

@@ -18,6 +18,12 @@ impl<C: Connection> WatchTable<C> {
         (watches + paths + self.path_bytes) as u64
     }
 
+    /// Lets the watches grow by at most `more_bytes` from now on, whatever their share is. Connections with few watches
+    /// are exempt.
+    pub const fn cap_memory(&mut self, more_bytes: u64) {
+        self.bytes_cap = self.memory_bytes().saturating_add(more_bytes);
+    }
+
     /// Returns whether a connection may add a watch, if all watches together may take `bytes_max`.
     pub(crate) fn has_room(&self, conn: ConnId, bytes_max: u64) -> bool {
         let bytes = self.memory_bytes();
@@ -25,6 +31,6 @@ impl<C: Connection> WatchTable<C> {
             let watching = self.find_conn(conn).and_then(|conn| self.connections.get(conn));
             watching.is_none_or(|watching| watching.data_watches + watching.child_watches < FEW_WATCHES)
         };
-        bytes < bytes_max || bytes - bytes_max < bytes_max / 4 && has_few()
+        bytes < bytes_max.min(self.bytes_cap) || bytes.saturating_sub(bytes_max) < bytes_max / 4 && has_few()
     }
 }
