@@ -134,23 +134,29 @@ impl Store {
             remove_temporaries(&*disk, dir)?;
         }
         let mut shared = Shared {
-            disk,
-            options,
-            snapshot_dir,
-            log_dir,
             is_new,
-            awaits_refill: AtomicBool::new(false),
-            last_flushed: AtomicI64::new(0),
-            unpassed_snapshot: AtomicI64::new(0),
-            cached: CachedFiles::default(),
-            trusted: Mutex::default(),
-            expected_log: Mutex::default(),
             locks,
+            ..Shared::unlocked(disk, options)
         };
         shared.expected_log = Mutex::new(shared.noted_log()?);
         Ok(Self {
             shared: Arc::new(shared),
         })
+    }
+
+    /// Checks that the newest log file has not gone missing, as [`Store::recover`] does. Meant for tools: nothing is
+    /// changed or locked, so a running server that is just creating a log file can cause a false alarm.
+    ///
+    /// # Errors
+    /// [`StoreError::MissingLog`], or if a file cannot be read.
+    pub fn check_newest_log(disk: Arc<dyn Disk>, options: StoreOptions) -> Result<(), StoreError> {
+        let shared = Shared::unlocked(disk, options);
+        let logs = match shared.disk.exists(&shared.log_dir) {
+            Ok(false) => Vec::new(),
+            Ok(true) | Err(_) => layout::list_logs(&*shared.disk, &shared.log_dir)?,
+        };
+        let snapshots = layout::list_snapshots(&*shared.disk, &shared.snapshot_dir)?;
+        shared.check_newest_log(snapshots.first().map_or(Zxid::ZERO, |newest| newest.zxid), &logs)
     }
 
     pub(crate) fn shared(&self) -> &Arc<Shared> {
@@ -251,6 +257,23 @@ impl Store {
 }
 
 impl Shared {
+    fn unlocked(disk: Arc<dyn Disk>, options: StoreOptions) -> Self {
+        Self {
+            disk,
+            snapshot_dir: options.data_dir.join(layout::VERSION_DIR),
+            log_dir: options.log_dir.join(layout::VERSION_DIR),
+            options,
+            is_new: false,
+            awaits_refill: AtomicBool::new(false),
+            last_flushed: AtomicI64::new(0),
+            unpassed_snapshot: AtomicI64::new(0),
+            cached: CachedFiles::default(),
+            trusted: Mutex::default(),
+            expected_log: Mutex::default(),
+            locks: Vec::new(),
+        }
+    }
+
     /// Records that the snapshot at `path` is complete and durable, so that a purge need not verify it again.
     pub(crate) fn trust(&self, path: &Path) {
         let mut trusted = self.trusted.lock().unwrap_or_else(PoisonError::into_inner);

@@ -4,10 +4,11 @@
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use zebu_sasl::{JaasFile, Section};
 use zebu_server::Config;
-use zebu_store::{LogFile, RealDisk, SnapshotFile, StoreOptions};
+use zebu_store::{LogFile, RealDisk, SnapshotFile, Store, StoreError, StoreOptions};
 use zebu_tls::Password;
 
 use super::finding::Findings;
@@ -62,7 +63,7 @@ pub(super) fn examine(config: &Config, findings: &mut Findings) {
         );
     }
     beginning(config, findings);
-    refill(config, findings);
+    markers(config, findings);
     secrets(config, findings);
 }
 
@@ -98,13 +99,18 @@ fn beginning(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Reports a member that would not vote after a start, because it has only a part of its leader's data.
-fn refill(config: &Config, findings: &mut Findings) {
+/// Reports what zebu's marker files reveal: a missing log file, or an incomplete copy of a leader's data.
+fn markers(config: &Config, findings: &mut Findings) {
     let options = StoreOptions {
         log_dir: config.data_log_dir.clone(),
         ..StoreOptions::new(&config.data_dir)
     };
     let inner = config.data_dir.join("version-2");
+    // Look twice, because a running server may just be creating a log file.
+    let check = || Store::check_newest_log(Arc::new(RealDisk), options.clone());
+    if let Err(missing @ StoreError::MissingLog { .. }) = check().or_else(|_| check()) {
+        findings.problem(AREA, missing.to_string(), "");
+    }
     match zebu_store::is_partly_refilled(&RealDisk, &options) {
         Ok(false) => {}
         Ok(true) => findings.warning(
@@ -424,7 +430,7 @@ fn has_password(file: &Path) -> bool {
 mod tests {
     use std::os::unix::fs::PermissionsExt;
 
-    use zebu_store::{Compression, Sections, Store};
+    use zebu_store::{Compression, Sections};
     use zebu_tls::StoreFile;
 
     use super::super::finding::Severity;
@@ -436,7 +442,7 @@ mod tests {
             compression,
             ..StoreOptions::new(dir.path())
         };
-        let store = Store::open(std::sync::Arc::new(RealDisk), options).unwrap();
+        let store = Store::open(Arc::new(RealDisk), options).unwrap();
         let mut writer = store.snapshot_writer(zebu_proto::Zxid::ZERO).unwrap();
         writer.write(b"\0\0\0\0\0\0\0\0\0\0\0\x01/").unwrap();
         fs::read(writer.finish(Sections::default()).unwrap().path).unwrap()
@@ -450,6 +456,7 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             let bytes = match path.extension().and_then(|ending| ending.to_str()) {
                 Some("empty") => Vec::new(),
+                Some("expected-log") => b"log.5\nacceptedEpoch=\n".to_vec(),
                 Some("0") => whole_snapshot(Compression::None),
                 Some("gz") => whole_snapshot(Compression::Gz),
                 _ => b"5".to_vec(),
@@ -582,5 +589,14 @@ mod tests {
             ["version-2: log files, although dataLogDir is another directory: log.1"]
         );
         assert_eq!(facts(&["version-2/snapshot.0"], Some("none")).len(), 1);
+    }
+
+    #[test]
+    fn deleted_newest_log_is_a_problem() {
+        let files = ["version-2/snapshot.0", "version-2/zebu.expected-log", "version-2/log.5"];
+        assert_eq!(examined(&files, None), []);
+        let (severity, fact) = examined(&files[..2], None).remove(0);
+        assert_eq!(severity, Severity::Problem);
+        assert!(fact.starts_with("version-2/log.5 is missing"), "{fact}");
     }
 }
