@@ -1,5 +1,6 @@
 //! The `zebu` command-line program.
 
+mod allocator;
 mod check_config;
 mod date;
 mod doctor;
@@ -18,14 +19,6 @@ use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
-
-/// The global allocator. mimalloc is fast and memory-efficient when several threads make many long-lived allocations,
-/// as they do in a server.
-///
-/// Transparent huge pages are disabled with the `no_thp` feature, because each thread would occupy a whole huge page.
-/// In measurements, they raised idle memory use from 1 MB to 10 MB and gave no speedup under load.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// What `--version` prints after the program's name. Scripts read the first line.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
