@@ -187,9 +187,11 @@ impl World {
         self.down(index, false);
         let is_unnoticed = self.has(Bug::LostLogUnnoticed);
         let server = &mut self.servers[index];
+        // By the time an operator acts, the file system has made the marker's name durable.
         let removed = server
             .disk
-            .remove(&path)
+            .sync_dir(Path::new(java::DIR))
+            .and_then(|()| server.disk.remove(&path))
             .and_then(|()| server.disk.sync_dir(Path::new(java::DIR)));
         if removed.is_err() {
             // The power failed during the deletion.
@@ -247,7 +249,7 @@ fn drop_old_note(disk: &SimDisk, aside: &mut BTreeMap<PathBuf, Vec<u8>>) {
 fn is_current(disk: &SimDisk, note: &str, name: &str) -> bool {
     let accepted = disk.contents(&Path::new(java::DIR).join("acceptedEpoch"));
     let accepted = String::from_utf8(accepted.unwrap_or_default()).unwrap_or_default();
-    note == format!("{name}\nacceptedEpoch={accepted}\n")
+    note.starts_with(&format!("{name}\nacceptedEpoch={accepted}\n"))
 }
 
 /// Lists a server's files for the trace. Shows the contents of text files under 64 bytes, and the size of all other

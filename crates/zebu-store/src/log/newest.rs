@@ -3,7 +3,7 @@
 //! | file | directory | content |
 //! |---|---|---|
 //! | `zebu.newest-log` | `dataLogDir` | name of the log file |
-//! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist |
+//! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist; optional third line: `reaches=` and a flushed zxid, in hexadecimal |
 //!
 //! `zebu.newest-log` tells recovery that zebu wrote the log file, and therefore ended each batch with a trailer (see
 //! `mark.rs`). It must hold only the file name, because early versions of zebu (on-disk format 1) accept nothing else.
@@ -12,6 +12,10 @@
 //! its acknowledged transactions. This marker is stored with the snapshots, so that it works even if the log disk is
 //! not mounted. It omits the log directory's path, so that an operator can move `dataLogDir`.
 //!
+//! A missing file does no harm if the newest snapshot has all its transactions. The log rolls over after a snapshot, but
+//! the batch that is being written at that moment can go beyond the snapshot. The third line then records this. Earlier
+//! releases ignore the line.
+//!
 //! A log file can also be deleted legitimately. Each such case avoids a false alarm in a different way:
 //! - Zebu removes `zebu.expected-log` before it deletes the log file.
 //! - A Java server may delete the file when a leader tells it to truncate. By then it has accepted that leader's epoch,
@@ -19,17 +23,20 @@
 //! - Early versions of zebu delete log files that have no complete record, so the marker is not written until the file
 //!   has one.
 
+use std::io;
 use std::path::Path;
+use std::sync::atomic::Ordering;
 
 use zebu_proto::{Epoch, Zxid};
 
 use crate::disk::is_out_of_space;
 use crate::store::Shared;
-use crate::{Disk, EpochFile, LogFile, StoreError, layout};
+use crate::{Disk, DiskFile, EpochFile, LogFile, StoreError, layout};
 
 /// Maximum number of bytes to read from either marker file. Valid contents are always shorter.
 const NOTE_BYTES_MAX: usize = 128;
 const ACCEPTED: &str = "acceptedEpoch=";
+const REACHES: &str = "reaches=";
 
 /// Reads `zebu.newest-log` in `dir`, and returns the first transaction of the log file named there. Returns `None` if
 /// `zebu.newest-log` is missing or invalid.
@@ -58,6 +65,8 @@ fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
 struct ExpectedLog {
     /// First zxid in the required log file.
     first: Zxid,
+    /// The log was flushed at least up to this zxid. Never less than `first`.
+    reaches: Zxid,
     /// Value of `acceptedEpoch` when this marker was written. Recovery ignores the marker if the epoch has changed
     /// since, because a new leader may have told the server to truncate its log, which can delete the log file.
     accepted: Option<Epoch>,
@@ -71,30 +80,97 @@ impl ExpectedLog {
             "" => None,
             epoch => Some(Epoch(epoch.parse().ok()?)),
         };
-        Some(Self { first, accepted })
+        let reaches = lines
+            .next()
+            .and_then(|line| i64::from_str_radix(line.strip_prefix(REACHES)?, 16).ok());
+        let reaches = reaches.map_or(first, |zxid| Zxid(zxid).max(first));
+        Some(Self {
+            first,
+            reaches,
+            accepted,
+        })
     }
 
     fn to_text(self) -> String {
         let epoch = self.accepted.map_or_else(String::new, |epoch| epoch.to_string());
-        format!("{}\n{ACCEPTED}{epoch}\n", layout::log_name(self.first))
+        let text = format!("{}\n{ACCEPTED}{epoch}\n", layout::log_name(self.first));
+        match self.reaches > self.first {
+            true => format!("{text}{REACHES}{:x}\n", self.reaches.0),
+            false => text,
+        }
     }
 }
 
+/// Replaces a small file, with or without a sync of its directory.
+type WriteFile = fn(&Shared, &Path, &str, &[u8]) -> Result<(), StoreError>;
+
 impl Shared {
-    /// Records in `zebu.newest-log` that zebu created the log file starting at zxid `first`. Recovery then knows that
-    /// the log file has flush marks, the batch trailers described in `mark.rs`. The log file must already be durable.
-    pub(super) fn note_newest_log(&self, first: Zxid) -> Result<(), StoreError> {
-        self.write_whole(
-            &self.log_dir,
-            layout::NEWEST_LOG_FILE,
-            layout::log_name(first).as_bytes(),
-        )
+    /// Creates an empty file, in place of any file of that name.
+    pub(super) fn create_anew(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        if self.disk.exists(path)? {
+            self.disk.remove(path)?;
+        }
+        self.disk.create(path)
     }
 
-    /// Writes the name of the log file that starts at zxid `first` to `zebu.expected-log`, so that recovery notices if
-    /// the log file goes missing. The log file's first transactions must already be durable.
-    pub(super) fn expect_log(&self, first: Zxid) -> Result<(), StoreError> {
-        self.write_expected(&mut self.expected_log(), first, Self::write_whole)
+    /// Makes the name of a new log file durable, and writes the name to both markers. The transactions `first..=last`
+    /// must be synced. Returns `zebu.newest-log`, for a call of [`Shared::sync_markers`] before the next batch.
+    pub(super) fn note_new_log(&self, first: Zxid, last: Zxid) -> Result<Box<dyn DiskFile>, StoreError> {
+        // No log file has a write in progress, so a crash may leave `zebu.newest-log` empty or missing.
+        let path = self.log_dir.join(layout::NEWEST_LOG_FILE);
+        let failed = |error| StoreError::io("write", &path, error);
+        let newest = self.create_anew(&path).map_err(failed)?;
+        self.sync_dir(&self.log_dir)?;
+        newest.write_at(layout::log_name(first).as_bytes(), 0).map_err(failed)?;
+        let mut expected = self.expected_log();
+        self.log_ends_with(last);
+        self.write_expected(&mut expected, first, Self::replace_unsynced)?;
+        Ok(newest)
+    }
+
+    /// Makes both markers durable.
+    pub(super) fn sync_markers(&self, newest: &dyn DiskFile) -> Result<(), StoreError> {
+        let synced = newest.sync_all();
+        synced.map_err(|error| StoreError::io("sync", &self.log_dir.join(layout::NEWEST_LOG_FILE), error))?;
+        match self.sync_dir(&self.snapshot_dir) {
+            // As in `write_expected`, a full snapshot disk does not stop the log.
+            Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => Ok(()),
+            synced => synced,
+        }
+    }
+
+    pub(super) fn log_ends_with(&self, last: Zxid) {
+        self.last_flushed.store(last.0, Ordering::SeqCst);
+    }
+
+    /// Records that the newest log file was flushed up to `last`.
+    pub(super) fn note_flush(&self, last: Zxid) -> Result<(), StoreError> {
+        self.log_ends_with(last);
+        self.note_passed_snapshot(Self::write_whole)
+    }
+
+    /// Records that a snapshot at `zxid` is about to get its name. The caller must sync the directory.
+    pub(crate) fn note_snapshot(&self, zxid: Zxid) -> Result<(), StoreError> {
+        self.unpassed_snapshot.store(zxid.0, Ordering::SeqCst);
+        self.note_passed_snapshot(Self::replace_unsynced)
+    }
+
+    /// Updates `zebu.expected-log` once if its log file begins before the newest snapshot and continues after it. Log and
+    /// snapshot are written by different threads, and either may finish first.
+    fn note_passed_snapshot(&self, write: WriteFile) -> Result<(), StoreError> {
+        let take_passed =
+            |snapshot| (snapshot != 0 && snapshot < self.last_flushed.load(Ordering::SeqCst)).then_some(0);
+        let Ok(snapshot) = self
+            .unpassed_snapshot
+            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_passed)
+        else {
+            return Ok(());
+        };
+        let mut expected = self.expected_log();
+        match *expected {
+            Some(first) if first <= Zxid(snapshot) => self.write_expected(&mut expected, first, write),
+            _ => Ok(()),
+        }
     }
 
     /// Prepares for deleting the log files that start at or after zxid `first`. Removes `zebu.expected-log` if it names
@@ -120,16 +196,17 @@ impl Shared {
         }
     }
 
-    fn write_expected(
-        &self,
-        expected: &mut Option<Zxid>,
-        first: Zxid,
-        write: fn(&Self, &Path, &str, &[u8]) -> Result<(), StoreError>,
-    ) -> Result<(), StoreError> {
+    fn write_expected(&self, expected: &mut Option<Zxid>, first: Zxid, write: WriteFile) -> Result<(), StoreError> {
         let Some(accepted) = self.accepted_epoch()? else {
             return Ok(());
         };
-        let text = ExpectedLog { first, accepted }.to_text();
+        let reaches = Zxid(self.last_flushed.load(Ordering::SeqCst)).max(first);
+        let text = ExpectedLog {
+            first,
+            reaches,
+            accepted,
+        }
+        .to_text();
         match write(self, &self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
             Ok(()) => *expected = Some(first),
             // The snapshot disk is too full to update `zebu.expected-log`. Ignore the error: the file's old contents
@@ -144,12 +221,16 @@ impl Shared {
     /// invalid. Also returns `None` if `acceptedEpoch` has changed since the marker was written, because a new leader
     /// may have told this server to truncate its log, which can delete the log file.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
+        Ok(self.valid_note()?.map(|note| note.first))
+    }
+
+    fn valid_note(&self) -> Result<Option<ExpectedLog>, StoreError> {
         let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
         let Some(note) = ExpectedLog::parse(&text) else {
             return Ok(None);
         };
         let is_true = self.accepted_epoch()? == Some(note.accepted);
-        Ok(is_true.then_some(note.first))
+        Ok(is_true.then_some(note))
     }
 
     /// Reads the `acceptedEpoch` file. Returns `Some(None)` if the file does not exist, and `None` if its contents are
@@ -166,13 +247,11 @@ impl Shared {
     /// Checks that the newest log file has not gone missing, since it may hold acknowledged transactions. A missing
     /// file is accepted if the newest snapshot, at zxid `base`, covers it.
     pub(crate) fn check_newest_log(&self, base: Zxid, files: &[LogFile]) -> Result<(), StoreError> {
-        // A missing log file that starts at or before the snapshot's zxid is assumed to be covered by the snapshot,
-        // because the log rolls over to a new file after each snapshot. Known limitation: if a batch was being written
-        // when the snapshot began, the file may also have held a few newer transactions, whose loss goes undetected.
-        let is_replaced = |first: &Zxid| base >= *first || files.iter().any(|file| file.first >= *first);
-        match self.noted_log()?.filter(|first| !is_replaced(first)) {
+        let is_replaced =
+            |note: &ExpectedLog| base >= note.reaches || files.iter().any(|file| file.first >= note.first);
+        match self.valid_note()?.filter(|note| !is_replaced(note)) {
             None => Ok(()),
-            Some(first) => Err(StoreError::MissingLog {
+            Some(ExpectedLog { first, .. }) => Err(StoreError::MissingLog {
                 path: self.log_dir.join(layout::log_name(first)),
                 note: self.snapshot_dir.join(layout::EXPECTED_LOG_FILE),
             }),
@@ -186,9 +265,10 @@ mod tests {
 
     #[test]
     fn notes_survive_a_round_trip() {
-        for accepted in [None, Some(Epoch(7))] {
+        for (accepted, more) in [(None, 0), (Some(Epoch(7)), 20)] {
             let note = ExpectedLog {
                 first: Zxid(0x1_0000_00a3),
+                reaches: Zxid(0x1_0000_00a3 + more),
                 accepted,
             };
             assert_eq!(ExpectedLog::parse(&note.to_text()), Some(note));

@@ -5,8 +5,8 @@ use zebu_proto::Zxid;
 /// Tracks when the log must roll over to a new file. The log rolls over after each snapshot, so that old files can be
 /// deleted.
 ///
-/// The new file must start after the snapshot's zxid. If it started earlier and later went missing, recovery would
-/// assume that the snapshot covered the file, and would not report the loss. On a slow disk the log can lag behind the
+/// The new file starts after the snapshot's zxid, so that the snapshot replaces all earlier files, and a restart reads
+/// nothing twice. On a slow disk the log can lag behind the
 /// snapshot, so the rollover may have to wait. For example, after a snapshot at zxid 100, the log does not roll over
 /// until transaction 101 is about to be appended.
 #[derive(Debug, Default)]

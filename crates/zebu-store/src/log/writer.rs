@@ -82,13 +82,29 @@ struct OpenLog {
     zeroed: u64,
     /// Whether anything was written since the last sync.
     dirty: bool,
-    /// The file's first zxid, or `None` once the file has been recorded in the `zebu.expected-log` marker, which
-    /// happens at the first flush.
-    unnoted: Option<Zxid>,
+    stage: Stage,
+}
+
+/// How far a new log file is set up. The syncs are spread over two flushes, so that no write waits for more than three:
+/// on a slow disk, more would exceed `syncLimit`.
+#[derive(Debug)]
+enum Stage {
+    /// The file has a name that no server reads. Its header becomes durable together with the first batch, and Java
+    /// ZooKeeper refuses to start if a log file has no header.
+    Unnamed {
+        first: Zxid,
+        temporary: PathBuf,
+    },
+    /// The file and its first batch are durable. The markers name the file, but may not be durable.
+    Named {
+        marker: Box<dyn DiskFile>,
+    },
+    Complete,
 }
 
 impl LogWriter {
     pub(crate) fn new(store: Arc<Shared>, last: Zxid) -> Self {
+        store.log_ends_with(last);
         Self {
             dir: store.log_dir.clone(),
             store,
@@ -142,15 +158,17 @@ impl LogWriter {
     pub fn flush(&mut self) -> Result<(), StoreError> {
         self.check()?;
         self.write()?;
-        if self.store.options.force_sync {
+        let is_new = self
+            .open
+            .as_ref()
+            .is_some_and(|open| matches!(open.stage, Stage::Unnamed { .. }));
+        if self.store.options.force_sync || is_new {
             self.sync()?;
         } else if let Some(open) = &mut self.open {
             open.dirty = false;
         }
-        if let Some(first) = self.open.as_mut().and_then(|open| open.unnoted.take()) {
-            let noted = self.store.expect_log(first);
-            self.poisoned(noted)?;
-        }
+        let published = self.publish();
+        self.poisoned(published)?;
         let limit = self.store.options.log_size_limit_bytes;
         if limit > 0 && self.open.as_ref().is_some_and(|open| open.position > limit) {
             self.close()?;
@@ -204,22 +222,20 @@ impl LogWriter {
         result
     }
 
-    /// Creates a log file that begins with the transaction `first`. The file gets its final name only once its header
-    /// is durable, because Java ZooKeeper refuses to start if a log file has no header.
+    /// Creates a log file that begins with the transaction `first`, under a temporary name.
     fn create(&mut self, first: Zxid) -> Result<(), StoreError> {
         let name = layout::log_name(first);
-        let path = self.dir.join(&name);
-        let create = |error| StoreError::io("create", &path, error);
-        let disk = &self.store.disk;
-        let created = match disk.exists(&path) {
-            Ok(true) => Err(create(io::ErrorKind::AlreadyExists.into())),
-            Ok(false) => self.store.write_whole(&self.dir, &name, &header::encode(self.last)),
-            Err(error) => Err(create(error)),
+        let (path, temporary) = (self.dir.join(&name), self.dir.join(layout::temporary_name(&name)));
+        let create = || {
+            if self.store.disk.exists(&path)? {
+                return Err(io::ErrorKind::AlreadyExists.into());
+            }
+            let file = self.store.create_anew(&temporary)?;
+            file.write_at(&header::encode(self.last), 0)?;
+            Ok(file)
         };
-        let opened = created
-            .and_then(|()| self.store.note_newest_log(first))
-            .and_then(|()| disk.open_writable(&path).map_err(create));
-        let file = self.poisoned(opened)?;
+        let created = create().map_err(|error| StoreError::io("create", &path, error));
+        let file = self.poisoned(created)?;
         self.open = Some(OpenLog {
             file,
             path,
@@ -228,8 +244,21 @@ impl LogWriter {
             size: HEADER_BYTES,
             zeroed: HEADER_BYTES,
             dirty: false,
-            unnoted: Some(first),
+            stage: Stage::Unnamed { first, temporary },
         });
+        Ok(())
+    }
+
+    /// Gives a new file its name after the first sync, and updates the markers.
+    fn publish(&mut self) -> Result<(), StoreError> {
+        let Some(open) = &mut self.open else { return Ok(()) };
+        let Stage::Unnamed { first, temporary } = &open.stage else {
+            return self.store.note_flush(self.last);
+        };
+        let renamed = self.store.disk.rename(temporary, &open.path);
+        renamed.map_err(|error| StoreError::io("create", &open.path, error))?;
+        let marker = self.store.note_new_log(*first, self.last)?;
+        open.stage = Stage::Named { marker };
         Ok(())
     }
 
@@ -237,6 +266,13 @@ impl LogWriter {
     fn write(&mut self) -> Result<(), StoreError> {
         if self.buffer.is_empty() {
             return Ok(());
+        }
+        if let Some(open) = self.open.as_mut()
+            && let Stage::Named { marker } = &open.stage
+        {
+            let synced = self.store.sync_markers(&**marker);
+            open.stage = Stage::Complete;
+            self.poisoned(synced)?;
         }
         let open = self
             .open

@@ -108,6 +108,7 @@ impl SnapshotWriter {
     /// If the disk fails. The snapshot can then no longer be completed. Older snapshots and the log are not affected.
     pub fn finish(mut self, sections: Sections) -> Result<SnapshotFile, StoreError> {
         let len = self.complete(sections)?;
+        self.store.note_snapshot(self.zxid)?;
         let dir = &self.store.snapshot_dir;
         let path = dir.join(layout::snapshot_name(self.zxid, self.store.options.compression));
         let renamed = self.store.disk.rename(&self.temporary, &path);

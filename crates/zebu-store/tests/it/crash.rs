@@ -170,8 +170,8 @@ fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
             assert!(records.starts_with(&seen.txns), "{fault:?} at operation {operation}");
             if flushed == records.len() {
                 // Check the number of disk operations: a write and a sync for each of the three small records, plus
-                // five writes to zero-fill the space after them.
-                assert_eq!(operation, 3 * 2 + 5);
+                // five writes to zero-fill the space after them, and two syncs for the markers of the new file.
+                assert_eq!(operation, 3 * 2 + 5 + 2);
                 break;
             }
         }
@@ -336,8 +336,8 @@ fn a_failed_flush_is_final() {
         writer.append(Zxid(1), &body(1)).unwrap();
         writer.flush().unwrap();
         writer.append(Zxid(2), &body(2)).unwrap();
-        // A flush consists of a write and a sync. Make the sync fail.
-        disk.fail_at(disk.operations() + 1, fault);
+        // The second flush of a file syncs both markers, then writes and syncs the log. Make that sync fail.
+        disk.fail_at(disk.operations() + 3, fault);
         let first = writer.flush().unwrap_err().to_string();
         assert!(first.contains("/zebu/version-2/log.1"), "{first}");
         let operations = disk.operations();

@@ -1,11 +1,13 @@
 //! Tests recovery after the newest log file was deleted.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use zebu_proto::{Epoch, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
-use zebu_store::{Disk as _, EpochFile, Sections, Store, StoreError, StoreOptions};
+use zebu_store::{DirEntry, Disk, DiskFile, DiskLock, EpochFile, Sections, Store, StoreError, StoreOptions};
 
 use crate::support::{recover, txn, write_log, write_snapshot};
 
@@ -97,7 +99,7 @@ fn a_log_file_without_a_flushed_transaction_is_not_required() {
     let mut log = store.log_writer(Zxid(0));
     log.append(Zxid(1), &txn(1, 10)).unwrap();
     drop((log, store));
-    disk.remove(Path::new("/zebu/version-2/log.1")).unwrap();
+    assert_eq!(disk.contents(Path::new("/zebu/version-2/log.1")), None);
     recover(&open(&disk)).unwrap();
 }
 
@@ -162,4 +164,131 @@ fn a_standalone_server_starts_without_a_readable_epoch() {
     let mut log = store.log_writer(Zxid(0));
     log.append(Zxid(1), &txn(1, 10)).unwrap();
     log.flush().unwrap();
+}
+
+/// The snapshot at transaction 3 is complete after `snapshot_after` transactions, and the log ends with `last`.
+#[test]
+fn a_log_file_is_required_if_it_continues_after_the_newest_snapshot() {
+    for (snapshot_after, last, has_new_epoch) in
+        [(3, 3, false), (3, 3, true), (3, 4, false), (5, 5, false), (5, 5, true)]
+    {
+        let disk = SimDisk::new(1);
+        let store = open(&disk);
+        let mut log = store.log_writer(Zxid(0));
+        for zxid in 1..=last {
+            log.append(Zxid(zxid), &txn(zxid, 10)).unwrap();
+            log.flush().unwrap();
+            if zxid == snapshot_after {
+                write_snapshot(&store, 3, 3, Sections::default());
+            }
+        }
+        drop((log, store));
+        disk.restart();
+        if has_new_epoch {
+            let store = open(&disk);
+            let _log = store.log_writer(recover(&store).unwrap().1.last_zxid);
+            store.write_epoch(EpochFile::Accepted, Epoch(2)).unwrap();
+            store.write_epoch(EpochFile::Current, Epoch(2)).unwrap();
+        }
+        disk.remove(Path::new("/zebu/version-2/log.1")).unwrap();
+        match recover(&open(&disk)) {
+            Ok((_, recovered)) => assert_eq!(recovered.last_zxid, Zxid(last)),
+            Err(error) => assert!(last > 3 && matches!(error, StoreError::MissingLog { .. }), "{error}"),
+        }
+    }
+}
+
+#[test]
+fn a_write_to_a_new_log_file_waits_for_at_most_three_syncs() {
+    let syncs = Arc::new(AtomicU32::new(0));
+    let store = Store::open(Arc::new(Counting(SimDisk::new(1), syncs.clone())), apart("/logs")).unwrap();
+    let mut log = store.log_writer(Zxid(0));
+    let write = |zxid| {
+        syncs.store(0, Ordering::Relaxed);
+        if zxid == 4 {
+            log.roll().unwrap();
+        }
+        log.append(Zxid(zxid), &txn(zxid, 10)).unwrap();
+        log.flush().unwrap();
+        syncs.load(Ordering::Relaxed)
+    };
+    assert_eq!((1..=6).map(write).collect::<Vec<_>>(), [3, 3, 1, 3, 3, 1]);
+}
+
+/// A disk or file that counts its syncs.
+#[derive(Debug)]
+struct Counting<T>(T, Arc<AtomicU32>);
+
+impl Disk for Counting<SimDisk> {
+    fn open(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(Counting(self.0.open(path)?, self.1.clone())))
+    }
+
+    fn open_writable(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(Counting(self.0.open_writable(path)?, self.1.clone())))
+    }
+
+    fn create(&self, path: &Path) -> io::Result<Box<dyn DiskFile>> {
+        Ok(Box::new(Counting(self.0.create(path)?, self.1.clone())))
+    }
+
+    fn entries(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        self.0.entries(path)
+    }
+
+    fn exists(&self, path: &Path) -> io::Result<bool> {
+        self.0.exists(path)
+    }
+
+    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+        self.0.create_dir_all(path)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.0.remove(path)
+    }
+
+    fn lock(&self, path: &Path) -> io::Result<Box<dyn DiskLock>> {
+        self.0.lock(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.0.rename(from, to)
+    }
+
+    fn sync_dir(&self, dir: &Path) -> io::Result<()> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.sync_dir(dir)
+    }
+}
+
+impl DiskFile for Counting<Box<dyn DiskFile>> {
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
+        self.0.read_at(buffer, offset)
+    }
+
+    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
+        self.0.next_data(offset)
+    }
+
+    fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_at(bytes, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.sync_all()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.1.fetch_add(1, Ordering::Relaxed);
+        self.0.sync_all()
+    }
 }

@@ -74,7 +74,7 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "the disk is full when the log is extended",
         when: When::Serving,
-        faults: "extend:/log.:3:on:ENOSPC",
+        faults: "extend:.log.:3:on:ENOSPC",
         file_bytes: 0,
         codes: &[11],
         words: &["log.", "No space left", SPACE],
@@ -98,9 +98,9 @@ const FAULTS: &[Fault] = &[
     Fault {
         name: "one fsync of the folder of the log fails",
         when: When::Serving,
-        // Fail the ninth fsync of the log folder, so that the failure occurs under load. The first few fsyncs happen at
-        // startup, and each new log file adds two more.
-        faults: "sync:/log/version-2$:9:once:EIO",
+        // Fail the sixth fsync of the log folder, so that the failure occurs under load. The first few fsyncs happen at
+        // startup, and each new log file adds one more.
+        faults: "sync:/log/version-2$:6:once:EIO",
         file_bytes: 0,
         codes: &[11],
         words: &["version-2", "Input/output error", DISK],
