@@ -487,7 +487,11 @@ impl<O: Outside> Member<O> {
     /// Applies committed transactions and sends the replies.
     pub(crate) fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
         let may_snapshot = self.may_snapshot();
-        self.node.commit_all(out.host(), may_snapshot)
+        self.node.commit_all(out.host(), may_snapshot)?;
+        if self.node.is_portion_due() {
+            self.next_tick = self.next_tick.min(out.host().mono());
+        }
+        Ok(())
     }
 
     /// Passes an event to the replication state machine (`Peer`), and performs the actions that it requests. Proposes

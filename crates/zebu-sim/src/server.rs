@@ -86,7 +86,9 @@ impl Process {
             last_zxid: recovered.last_zxid,
         };
         let mut machine = Machine::new(disk, store, tree, own, &setup);
-        let node = Node::in_ensemble(setup.node, &machine.replica, setup.conditions.now);
+        let mut node = Node::in_ensemble(setup.node, &machine.replica, setup.conditions.now);
+        // Simulated sessions have few nodes.
+        node.end_sessions_in_portions_of(2);
         let peer = Peer::new(setup.peer, own, recent).with_log();
         let mut member = Member::new(setup.member, node, peer, &mut machine);
         if let Some(fault) = setup.bug.and_then(Bug::in_member) {

@@ -236,7 +236,9 @@ impl Checker {
     /// If this transaction closes a session because of a timeout, returns that session.
     pub(crate) fn expired_by(&self, zxid: Zxid) -> Option<SessionId> {
         let record = self.reference.record(zxid)?;
-        (record.op == OpCode::CloseSession && record.cxid == Xid(0)).then_some(record.session)
+        // A leader that completes the end of a session does not know whether its client asked for it.
+        let is_whole = !self.reference.sessions.ends_in_portions(record.session);
+        (is_whole && record.op == OpCode::CloseSession && record.cxid == Xid(0)).then_some(record.session)
     }
 
     // Replies and events for clients.

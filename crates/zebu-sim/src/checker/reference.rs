@@ -6,7 +6,7 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{Change, Changes, Rights, Settings, Tree};
 
-use super::sessions::{Happened, Sessions};
+use super::sessions::{ENDING_MS, Happened, Sessions};
 use crate::server::fingerprint;
 
 /// The session for writes issued by the simulator itself rather than by a simulated client.
@@ -60,10 +60,15 @@ impl Changes for Changed {
     }
 }
 
-/// Returns whether a transaction closes a session.
+/// Returns whether a transaction closes a session, or begins to.
 pub(crate) fn closes(txn: &[u8], session: SessionId) -> bool {
-    TxnRecord::decode(txn)
-        .is_ok_and(|record| record.header.session == session && matches!(record.txn, Txn::CloseSession { .. }))
+    TxnRecord::decode(txn).is_ok_and(|record| {
+        record.header.session == session
+            && matches!(
+                record.txn,
+                Txn::CloseSession { .. } | Txn::CreateSession { timeout_ms: ENDING_MS }
+            )
+    })
 }
 
 /// Returns the data that a transaction writes.

@@ -10,10 +10,15 @@ use zebu_tree::{Change, Tree};
 
 use super::Verdict;
 
+/// The timeout that marks a session which ends in portions.
+pub(super) const ENDING_MS: i32 = 1;
+
 /// All sessions in the committed history.
 #[derive(Default)]
 pub(crate) struct Sessions {
     open: BTreeSet<SessionId>,
+    /// The sessions that end in portions. They count as closed from their first mark on.
+    marked: BTreeSet<SessionId>,
     /// For each closed session, the transaction that closed it and the commit time.
     closed: BTreeMap<SessionId, (u64, Zxid)>,
     /// Each session's client, and whether that client restarts its xid numbering on each connection.
@@ -43,11 +48,21 @@ impl Sessions {
         self.open.contains(&session)
     }
 
+    pub(super) fn ends_in_portions(&self, session: SessionId) -> bool {
+        self.marked.contains(&session)
+    }
+
     /// Checks that the next committed transaction follows the rules for sessions and their ephemeral nodes.
     pub(super) fn committed(&mut self, happened: &Happened<'_>) -> Verdict {
         let header = happened.record.header;
         let (session, zxid) = (header.session, header.zxid);
         match &happened.record.txn {
+            Txn::CreateSession { timeout_ms: ENDING_MS } => {
+                if self.open.remove(&session) {
+                    self.closed.insert(session, (self.now, zxid));
+                    self.marked.insert(session);
+                }
+            }
             Txn::CreateSession { .. } => {
                 if self.closed.contains_key(&session) {
                     return Err(format!("session {session} begins anew with {zxid}"));
@@ -66,6 +81,12 @@ impl Sessions {
             Txn::Error { .. } => {}
             // A failed multi has no effect.
             Txn::Multi(ops) if ops.iter().any(|op| matches!(op, Txn::Error { .. })) => {}
+            _ if header.cxid != Xid(0)
+                && self.marked.contains(&session)
+                && happened.tree.session_timeout(session).is_some() =>
+            {
+                return Err(format!("session {session} writes with {zxid} while it ends (I8)"));
+            }
             _ => self.in_order(session, header.cxid, zxid)?,
         }
         for (change, path) in happened.changed {
@@ -129,6 +150,10 @@ impl Sessions {
             Some(owner) if owner != header.session => Err(format!(
                 "{path} of session {owner} is removed with {}, by session {} (I8)",
                 header.zxid, header.session
+            )),
+            Some(owner) if header.cxid == Xid(0) && self.open.contains(&owner) => Err(format!(
+                "{path} is taken with {} from session {owner}, which lives on (I8)",
+                header.zxid
             )),
             _ => Ok(()),
         }

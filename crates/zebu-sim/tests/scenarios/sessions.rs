@@ -39,6 +39,43 @@ fn a_session_expires_while_leaders_change() {
     }
 }
 
+/// The leader fails while a session ends in portions. The next leader completes the end, although the client returns.
+#[test]
+fn a_large_session_ends_while_leaders_change() {
+    let paths: Vec<String> = (0..40).map(|number| format!("/mine{number}")).collect();
+    let creates: Vec<Op<'_>> = paths
+        .iter()
+        .map(|path| Op::Create(path, CreateMode::Ephemeral))
+        .collect();
+    for (place, lost) in [(0, 1), (1, 1), (0, 20), (1, 20)] {
+        with_seeds(|seed| {
+            let mut ensemble = Ensemble::serving(seed, plan(3))?;
+            let leader = ensemble.leader()?;
+            let client = ensemble.client((leader + place) % 3, 4000);
+            ensemble.until_connected(client)?;
+            ensemble.ask(client, &creates);
+            ensemble.run_for(500)?;
+            let left = |ensemble: &Ensemble, index| paths.iter().filter(|path| ensemble.has_node(index, path)).count();
+            assert_eq!(left(&ensemble, leader), paths.len());
+            let session = ensemble.session(client);
+            ensemble.ask(client, &[Op::Close]);
+            for _ in 0..1000 {
+                if left(&ensemble, leader) + lost > paths.len() {
+                    ensemble.run_for(1)?;
+                }
+            }
+            assert!((1..=paths.len() - lost).contains(&left(&ensemble, leader)));
+            ensemble.crash(leader, seed % 2 == 0);
+            let next = ensemble.leader_except(Some(leader))?;
+            ensemble.go(client, next);
+            ensemble.run_for(2000)?;
+            assert_eq!(left(&ensemble, next), 0);
+            assert_ne!(ensemble.session(client), session);
+            ensemble.recover().map(|_| ())
+        });
+    }
+}
+
 /// A client reconnects to another server shortly before or after its session expires. Either the session continues with
 /// all its nodes, or the session and all its nodes are gone.
 #[test]
