@@ -5,6 +5,7 @@
 //! each fault's source.
 
 use zebu_member::Fault;
+use zebu_zab::Remedy;
 
 /// A fault that can be injected into a simulated server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +134,16 @@ pub enum Bug {
     RoomUnnoticed,
     /// A leader steps down whenever its disk is nearly full, even if every other server's disk is full too.
     LowLeaderGivesUp,
+    /// A server that cannot lead, for example because it accepts no connections, wins every election.
+    FailedWinnerChosenAgain,
+    /// A leader that receives nothing loses its quorum, and wins the next election.
+    DeafLeaderStands,
+    /// Voters wait for `initLimit` for a winner whose disk hangs.
+    SilentWinnerAwaited,
+    /// A voter does not join a winner whose other voters have failed, although the two would be a quorum.
+    LonelyWinnerIgnored,
+    /// A leader whose disk hangs keeps its followers, although they are too few to commit without it.
+    StalledLeaderStays,
 }
 
 impl Bug {
@@ -158,8 +169,20 @@ impl Bug {
         }
     }
 
+    /// Returns the rules of `zebu-zab` that this bug switches off.
+    pub(crate) const fn switches_off(self) -> &'static [Remedy] {
+        match self {
+            Self::FailedWinnerChosenAgain => &[Remedy::AvoidFailedWinner],
+            Self::DeafLeaderStands => &[Remedy::ListenBeforeStanding],
+            Self::SilentWinnerAwaited => &[Remedy::LeaveSilentWinner],
+            Self::LonelyWinnerIgnored => &[Remedy::CompleteQuorum],
+            Self::StalledLeaderStays => &[Remedy::ResignWhenStalled],
+            _ => &[],
+        }
+    }
+
     /// All faults.
-    pub const ALL: [Self; 50] = [
+    pub const ALL: [Self; 55] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -210,5 +233,10 @@ impl Bug {
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,
+        Self::FailedWinnerChosenAgain,
+        Self::DeafLeaderStands,
+        Self::SilentWinnerAwaited,
+        Self::LonelyWinnerIgnored,
+        Self::StalledLeaderStays,
     ];
 }

@@ -27,9 +27,10 @@
 //! * I10: a configuration of the ensemble takes effect only with quorums of both the old and the new configuration.
 //! * I11: the state on disk equals the state in memory.
 //! * I12: a Java server would load the same state from the files.
-//! * I13: a leader accepts writes if and only if its disk has room. A server that is low on disk space leads only if no
-//!   other server can.
+//! * I13: writes are accepted if and only if the disks of a quorum have room. A server that is low on disk space leads only
+//!   if there is no such quorum.
 //! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
+//! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -49,7 +50,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use bug::Bug;
 pub use random::Random;
-pub use world::{Ensemble, Op, Part};
+pub use world::{Ensemble, Impairment, Op, Part};
 pub use zebu_proto::CreateMode;
 pub use zebu_store::sim_disk::Fault;
 
@@ -80,6 +81,9 @@ pub struct Plan {
     /// Enables three more faults: switching between zebu and Java ZooKeeper on restart, crashing while saving a tree
     /// from the leader, and losing log files.
     pub is_mixed: bool,
+    /// Whether a minority of the voters is impaired after the random faults, while the others must serve. Needs a fixed
+    /// membership without groups.
+    pub has_lasting_faults: bool,
     /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,
     /// Maximum time between faults, in virtual milliseconds.
@@ -110,7 +114,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 21] = [
+    pub const ALL: [(&str, Self); 23] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -290,7 +294,24 @@ impl Plan {
                 ..Self::DEFAULT
             },
         ),
+        ("lasting", Self::LASTING),
+        (
+            "lasting-of-five",
+            Self {
+                voters: 5,
+                ..Self::LASTING
+            },
+        ),
     ];
+
+    const LASTING: Self = Self {
+        has_lasting_faults: true,
+        clients: 2,
+        faulty_ms: 2000,
+        fault_ms_max: 1000,
+        request_ms_max: 600,
+        ..Self::DEFAULT
+    };
 
     const DEFAULT: Self = Self {
         voters: 3,
@@ -304,6 +325,7 @@ impl Plan {
         has_observer_masters: false,
         observers_write_log: true,
         is_mixed: false,
+        has_lasting_faults: false,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
         low_disk_ms_max: None,
@@ -378,6 +400,8 @@ pub struct Report {
     /// Time it took for a server with free disk space to become the leader after some disks became nearly full, in
     /// virtual milliseconds.
     pub handover_ms: u64,
+    /// Longest time without an acknowledged write while a minority was impaired, in virtual milliseconds.
+    pub outage_ms: u64,
 }
 
 impl Report {
@@ -409,6 +433,7 @@ impl Report {
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);
+        self.outage_ms = self.outage_ms.max(other.outage_ms);
     }
 }
 

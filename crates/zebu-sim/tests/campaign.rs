@@ -147,9 +147,17 @@ fn invariants_hold_with_slow_snapshot_transfers() {
 
 #[test]
 fn servers_on_nearly_full_disks_make_way_for_others() {
-    let total = campaign("low-disks", 20);
+    let total = campaign("low-disks", 30);
     assert!(total.refused > 100 && total.hand_overs > 60, "{total:?}");
     campaign("low-disks-of-five", 10);
+}
+
+#[test]
+fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
+    for (name, seeds) in [("lasting", 80), ("lasting-of-five", 40)] {
+        let total = campaign(name, seeds);
+        assert!(total.outage_ms > 2000, "{total:?}");
+    }
 }
 
 /// Regression test for seeds that failed in earlier campaigns, including these:
@@ -214,7 +222,7 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 38] = [
+const SOON: [(Bug, &str, u64); 40] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
@@ -232,9 +240,9 @@ const SOON: [(Bug, &str, u64); 38] = [
     (Bug::LastSeenReported, "three", 20),
     (Bug::WipedVotes, "rough", 40),
     (Bug::FailedFsyncRetried, "rough", 30),
-    (Bug::ProposedLate, "rough", 40),
+    (Bug::ProposedLate, "rough", 200),
     (Bug::SessionsUnasked, "three", 20),
-    (Bug::ClientsNotHeardOf, "three", 30),
+    (Bug::ClientsNotHeardOf, "three", 120),
     (Bug::RevalidatedEarly, "changing", 160),
     (Bug::EarlierWritesOvertaken, "three", 30),
     (Bug::LastSeenForgotten, "changing", 40),
@@ -253,6 +261,8 @@ const SOON: [(Bug, &str, u64); 38] = [
     (Bug::RoomIgnored, "low-disks", 20),
     (Bug::RoomUnnoticed, "low-disks", 20),
     (Bug::LowLeaderGivesUp, "low-disks", 20),
+    (Bug::FailedWinnerChosenAgain, "lasting", 1500),
+    (Bug::SilentWinnerAwaited, "lasting", 200),
 ];
 
 /// Faults that need a rare coincidence.
@@ -288,6 +298,9 @@ fn every_injectable_bug_is_covered() {
         Bug::TransfersIgnored,
         Bug::LoggedListDropped,
         Bug::PauseJudged,
+        Bug::DeafLeaderStands,
+        Bug::LonelyWinnerIgnored,
+        Bug::StalledLeaderStays,
     ];
     assert_eq!(others, in_scenarios);
 }

@@ -4,6 +4,8 @@
 //! Source: `org.apache.zookeeper.server.quorum.FastLeaderElection`. Unlike Java ZooKeeper, a server decides immediately
 //! when all reachable voters agree, because no better proposal can arrive.
 
+mod avoidance;
+
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
@@ -11,8 +13,10 @@ use core::cmp::Ordering;
 use zebu_proto::quorum::{NO_PROPOSAL, Notification, PeerState, Vote};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+use self::avoidance::{ASKING_ROUND, Avoidance, Failures};
 use crate::history::NO_HISTORY;
 use crate::members::Members;
+use crate::remedy::Remedy;
 use crate::vote::Ballot;
 
 /// Maximum interval at which observers, and voters that may have lost data, poll for the result of an election.
@@ -91,6 +95,18 @@ pub(crate) enum Decision {
     },
 }
 
+/// How a server came to its role, and whether it has served clients in the role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    /// The server took part in the vote.
+    Voted,
+    /// Other servers had chosen the leader.
+    Joined,
+    Established,
+    /// The server won, but its voters found a better candidate.
+    Outranked,
+}
+
 /// One server's election state, during and between elections.
 #[derive(Debug)]
 pub(crate) struct Election {
@@ -106,6 +122,8 @@ pub(crate) struct Election {
     supporters: BTreeSet<Sid>,
     /// Voters that are currently known to be unreachable.
     unreachable: BTreeSet<Sid>,
+    /// The unreachable voters, except those that have only failed to lead. The latter can probably still vote.
+    absent: BTreeSet<Sid>,
     /// The leader that this server last tried to join, if that leader closed the connection without sending its epoch.
     refused_by: Option<Sid>,
     /// Whether this server may lead without the other voter in a two-voter ensemble, as decided by the external
@@ -114,6 +132,12 @@ pub(crate) struct Election {
     /// Whether this server won the last election without the other voter's vote, in a two-voter ensemble.
     is_alone: bool,
     looking: Option<Looking>,
+    outcome: Outcome,
+    failures: Failures,
+    /// `initLimit` in milliseconds.
+    init_ms: u64,
+    /// Empty, except in simulated servers.
+    switched_off: &'static [Remedy],
     #[cfg(feature = "faults")]
     joins_any_epoch: bool,
 }
@@ -122,6 +146,7 @@ pub(crate) struct Election {
 #[derive(Debug)]
 struct Looking {
     proposal: Vote,
+    avoidance: Avoidance,
     /// Votes in the current round, by sender.
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that are already leading or following, whichever election round the votes belong to.
@@ -172,10 +197,15 @@ impl Election {
             standing,
             supporters: BTreeSet::new(),
             unreachable: BTreeSet::new(),
+            absent: BTreeSet::new(),
             refused_by: None,
             oracle: None,
             is_alone: false,
             looking: None,
+            outcome: Outcome::Joined,
+            failures: Failures::default(),
+            init_ms: 0,
+            switched_off: &[],
             #[cfg(feature = "faults")]
             joins_any_epoch: false,
         }
@@ -222,11 +252,8 @@ impl Election {
     #[must_use]
     pub(crate) fn deadline(&self) -> Option<Millis> {
         let looking = self.looking.as_ref()?;
-        Some(
-            looking
-                .finalize_at
-                .map_or(looking.repeat_at, |at| at.min(looking.repeat_at)),
-        )
+        let others = [looking.finalize_at, self.next_admission(&looking.avoidance)];
+        Some(others.into_iter().flatten().fold(looking.repeat_at, Millis::min))
     }
 
     /// Starts an election.
@@ -251,6 +278,7 @@ impl Election {
         self.round = if first == Vote::NONE { 0 } else { self.round + 1 };
         self.looking = Some(Looking {
             proposal: first,
+            avoidance: self.begin_avoidance(now),
             received: BTreeMap::new(),
             outside: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -293,7 +321,7 @@ impl Election {
             zxid: standing.last_zxid,
             peer_epoch: i64::from(standing.current_epoch.0),
         };
-        self.decide()
+        self.decide(Outcome::Joined)
     }
 
     /// Updates this server's vote with the epoch that the leader has established, so that all members report matching
@@ -302,11 +330,14 @@ impl Election {
     /// Source: `QuorumPeer.updateElectionVote`.
     pub(crate) fn epoch_established(&mut self, epoch: Epoch) {
         self.decided.vote.peer_epoch = i64::from(epoch.0);
+        self.outcome = Outcome::Established;
+        self.failures = Failures::default();
     }
 
     /// Records that a voter is unreachable, so no better proposal can arrive from it.
     pub(crate) fn unreachable(&mut self, sid: Sid, now: Millis) -> Option<Decision> {
         self.unreachable.insert(sid);
+        self.absent.insert(sid);
         self.count(now)
     }
 
@@ -315,6 +346,9 @@ impl Election {
     /// would not reveal the failure, because a frozen process may still accept connections.
     pub(crate) fn given_up(&mut self, leader: Sid) {
         self.unreachable.insert(leader);
+        if self.outcome == Outcome::Established {
+            self.absent.insert(leader);
+        }
     }
 
     /// Records that the leader closed the connection after this server had reported its accepted epoch.
@@ -325,14 +359,18 @@ impl Election {
     /// Records that a voter is reachable.
     pub(crate) fn reachable(&mut self, sid: Sid) {
         self.unreachable.remove(&sid);
+        self.absent.remove(&sid);
     }
 
     /// Decides the election once the wait for better proposals is over. Resends this server's proposal when due.
     pub(crate) fn tick(&mut self, now: Millis, out: &mut Vec<Outgoing>) -> Option<Decision> {
-        let looking = self.looking.as_mut()?;
-        if looking.finalize_at.is_some_and(|at| at <= now) {
-            return Some(self.decide());
+        if self.looking.as_ref()?.finalize_at.is_some_and(|at| at <= now) {
+            return Some(self.decide(Outcome::Voted));
         }
+        if let Some(decision) = self.admit_candidates(now, out) {
+            return Some(decision);
+        }
+        let looking = self.looking.as_mut()?;
         if looking.repeat_at <= now {
             let longest = if self.standing.is_observer || self.standing.last_zxid == NO_HISTORY {
                 self.times.repeat_ms_max.min(BYSTANDER_REPEAT_MS_MAX)
@@ -386,7 +424,7 @@ impl Election {
         now: Millis,
         out: &mut Vec<Outgoing>,
     ) -> Option<Decision> {
-        self.unreachable.remove(&from);
+        self.reachable(from);
         if from == self.me {
             return None;
         }
@@ -408,14 +446,27 @@ impl Election {
             }
             return None;
         }
+        if notification.state == PeerState::Looking && notification.round < self.round {
+            self.answer_once(from, notification, out);
+        }
+        self.weigh(from, notification, now, out)
+            .or_else(|| self.admit_candidates(now, out))
+    }
+
+    /// Takes a voter's notification into account during an election.
+    fn weigh(
+        &mut self,
+        from: Sid,
+        notification: &Notification,
+        now: Millis,
+        out: &mut Vec<Outgoing>,
+    ) -> Option<Decision> {
+        if self.hold_back(from, notification, now) {
+            return None;
+        }
         match notification.state {
-            PeerState::Looking => {
-                if notification.round < self.round {
-                    self.answer_once(from, notification, out);
-                }
-                self.on_voter_notification(from, notification, now, out)
-            }
-            PeerState::Following | PeerState::Leading => self.on_member_notification(from, notification),
+            PeerState::Looking => self.on_voter_notification(from, notification, now, out),
+            PeerState::Following | PeerState::Leading => self.on_member_notification(from, notification, now),
             PeerState::Observing => None,
         }
     }
@@ -436,14 +487,16 @@ impl Election {
         }
         let own = self.own_vote();
         let is_better_than = |vote: &Vote| self.is_better(&notification.vote, vote);
-        let is_better = is_better_than(&self.looking.as_ref()?.proposal);
+        let looking = self.looking.as_ref()?;
+        let gives_way = self.gives_way_to(looking, &notification.vote);
+        let is_better = is_better_than(&looking.proposal) || (gives_way && looking.proposal == own);
         // If this server prefers not to lead, a candidate with the same history wins the tie, even if its server id is
         // lower.
         let history = |vote: &Vote| (vote.peer_epoch, vote.zxid);
         let wins_tie = self.standing.yields
             && self.members.may_lead(notification.vote.leader)
             && history(&notification.vote) == history(&own);
-        let is_better_than_own = wins_tie || is_better_than(&own);
+        let is_better_than_own = wins_tie || gives_way || is_better_than(&own);
         let looking = self.looking.as_mut()?;
         match notification.round.cmp(&self.round) {
             Ordering::Less => {
@@ -478,7 +531,7 @@ impl Election {
     }
 
     /// Handles a notification from a server that has a leader.
-    fn on_member_notification(&mut self, from: Sid, notification: &Notification) -> Option<Decision> {
+    fn on_member_notification(&mut self, from: Sid, notification: &Notification, now: Millis) -> Option<Decision> {
         let leader = notification.vote.leader;
         if !self.members.is_known_voter(leader) {
             return None;
@@ -516,7 +569,8 @@ impl Election {
         if is_of_this_round && self.is_elected(&self.looking.as_ref()?.received, &ballot) {
             return Some(self.join(ballot));
         }
-        if self.is_elected(&self.looking.as_ref()?.outside, &ballot) {
+        let looking = self.looking.as_ref()?;
+        if self.is_elected(&looking.outside, &ballot) || self.completes_quorum(looking, &ballot, now) {
             self.round = notification.round;
             return Some(self.join(ballot));
         }
@@ -558,7 +612,7 @@ impl Election {
         if let Some(looking) = &mut self.looking {
             looking.proposal = ballot.vote;
         }
-        self.decide()
+        self.decide(Outcome::Joined)
     }
 
     fn keep(&mut self, from: Sid, notification: &Notification) {
@@ -584,14 +638,14 @@ impl Election {
             is_versioned: true,
         };
         let agrees = |sid: Sid| looking.received.get(&sid).is_some_and(|vote| vote.agrees(&running));
-        if looking.proposal.leader.0 == NO_PROPOSAL {
+        if looking.proposal.leader.0 == NO_PROPOSAL || self.withholds_candidacy(looking) {
             return None;
         }
         if !self.members.all_quorums(agrees) {
             let is_survivor =
                 self.is_survivor(looking, now) && self.members.all_quorums_for_survivor(self.me, |_| true, agrees);
             return is_survivor.then(|| {
-                let decision = self.decide();
+                let decision = self.decide(Outcome::Voted);
                 self.is_alone = true;
                 decision
             });
@@ -602,7 +656,7 @@ impl Election {
             .into_iter()
             .all(|sid| agrees(sid) || self.unreachable.contains(&sid));
         if is_unanimous {
-            return Some(self.decide());
+            return Some(self.decide(Outcome::Voted));
         }
         let finalize_at = now.plus(self.times.finalize_ms);
         self.looking.as_mut()?.finalize_at.get_or_insert(finalize_at);
@@ -619,7 +673,8 @@ impl Election {
         self.oracle == Some(true) && looking.proposal.leader == self.me && self.members.voters().iter().all(is_gone)
     }
 
-    fn decide(&mut self) -> Decision {
+    fn decide(&mut self, outcome: Outcome) -> Decision {
+        self.outcome = outcome;
         self.is_alone = false;
         self.supporters.clear();
         let vote = match self.looking.take() {
@@ -722,7 +777,11 @@ impl Election {
         let notification = Notification {
             state: PeerState::Looking,
             vote: looking.proposal,
-            round: self.round,
+            round: if self.withholds_candidacy(looking) {
+                ASKING_ROUND
+            } else {
+                self.round
+            },
             version: Notification::VERSION,
         };
         out.push(Outgoing { to, notification });

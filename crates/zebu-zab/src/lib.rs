@@ -24,6 +24,7 @@ mod learner;
 mod members;
 mod observer_master;
 mod peer;
+mod remedy;
 mod role_output;
 mod vote;
 
@@ -37,3 +38,4 @@ pub use observer_master::ObserverMaster;
 #[cfg(feature = "faults")]
 pub use peer::Faults;
 pub use peer::{Effect, Peer, PeerConfig};
+pub use remedy::Remedy;

@@ -5,6 +5,7 @@
 
 mod configuration;
 mod electing;
+mod waiting;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -14,13 +15,15 @@ use bytes::Bytes;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, Notification, PeerState, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+use self::waiting::Wait;
 use crate::catch_up::{LogRead, SyncLimits};
 use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
 use crate::history::{LogPart, Proposal, RecentHistory};
-use crate::leader::{Leader, LeaderEffect, LearnerId, OwnHistory, SyncId, Times};
+use crate::leader::{Leader, LeaderEffect, LearnerId, OwnHistory, QUORUM_LOST, SyncId, Times};
 use crate::learner::{Identity, Learner, LearnerEffect};
 use crate::members::{Members, may_stay};
 use crate::observer_master::{FollowerState, ObserverMaster};
+use crate::remedy::Remedy;
 use crate::role_output::RoleOutput;
 
 /// A server's settings.
@@ -91,6 +94,8 @@ pub struct Peer {
     election: Election,
     own: OwnHistory,
     role: Role,
+    /// Set once this server has connected to the winner of the last election.
+    wait: Option<Wait>,
     /// The successor that the previous leader designated during a reconfiguration.
     named: Option<Sid>,
     is_untrusted: bool,
@@ -129,6 +134,8 @@ pub struct Faults {
     /// leader sends an older configuration. A correct learner remembers the change until its log has been replaced by
     /// the leader's snapshot.
     pub forgets_changes: bool,
+    /// The rules against partial failures that this server does not apply.
+    pub without: &'static [Remedy],
 }
 
 #[cfg(feature = "faults")]
@@ -167,12 +174,14 @@ impl Peer {
             yields: false,
         };
         Self {
-            election: Election::new(config.sid, config.members.clone(), config.election, standing),
+            election: Election::new(config.sid, config.members.clone(), config.election, standing)
+                .with_limits(config.times),
             is_untrusted: config.is_untrusted,
             config,
             own,
             role: Role::Settling(Some(recent)),
             named: None,
+            wait: None,
             reads_log: false,
             sync_limits: SyncLimits::default(),
             epoch_wait_ms_max: None,
@@ -216,6 +225,7 @@ impl Peer {
     #[cfg(feature = "faults")]
     pub const fn put_in(&mut self, faults: Faults) {
         self.faults = faults;
+        self.election.switch_off(faults.without);
         if faults.goes_back {
             self.election.join_any_epoch();
         }
@@ -299,6 +309,7 @@ impl Peer {
             Role::Leading(leader) => Some(leader.deadline()),
             Role::Learning(learner, observers) => {
                 let own = learner.deadline();
+                let own = self.winner_deadline().map_or(own, |deadline| deadline.min(own));
                 Some(observers.deadline().map_or(own, |deadline| deadline.min(own)))
             }
         }
@@ -313,10 +324,15 @@ impl Peer {
             }),
             Role::Leading(_) => {
                 self.lead(out, |leader, effects| leader.tick(now, effects));
+                if self.election.applies(Remedy::ResignWhenStalled) {
+                    self.lead(out, |leader, effects| leader.watch_own_disk(now, effects));
+                }
+                self.watch_voters(now, out);
                 self.call_members(now, out);
             }
             Role::Learning(..) => {
                 self.learn(out, |learner, effects| learner.tick(now, effects));
+                self.watch_winner(now, out);
                 self.serve_observers(out, |observers, follower, effects| {
                     observers.tick(follower, now, effects)
                 });
@@ -350,6 +366,9 @@ impl Peer {
 
     /// Reports that `acceptedEpoch` is durable.
     pub fn accepted_epoch_saved(&mut self, epoch: Epoch, now: Millis, out: &mut Effects) {
+        if self.wait.as_mut().is_some_and(|wait| wait.end_measurement(now)) {
+            return;
+        }
         self.own.accepted_epoch = epoch;
         self.lead(out, |leader, effects| leader.accepted_epoch_saved(now, effects));
         self.learn(out, Learner::accepted_epoch_saved);
@@ -567,7 +586,10 @@ impl Peer {
         let is_installing = is_installing && !self.faults.forgets_changes;
         for output in outputs.drain(..) {
             match output {
-                RoleOutput::Ended(why) => return self.settle(why, out),
+                RoleOutput::Ended(why) => {
+                    self.election.role_failed();
+                    return self.settle(why, out);
+                }
                 // Ignore an older configuration from the leader until the snapshot is installed. Until then, a crash
                 // could leave a newer configuration in this server's log, so the server must not forget that one yet.
                 // The learner emits `ConfigProposed` again after the installation.
@@ -629,6 +651,7 @@ impl Peer {
 
     /// Reports that the connection to the leader is open.
     pub fn leader_connected(&mut self, now: Millis, out: &mut Effects) {
+        self.wait = Some(Wait::new(now));
         let config = self.config.members.committed().version;
         self.learn(out, |learner, effects| learner.connected(config, now, effects));
     }
@@ -673,8 +696,15 @@ impl Peer {
     }
 
     fn settle(&mut self, why: &'static str, out: &mut Effects) {
+        self.wait = None;
         let history = match core::mem::replace(&mut self.role, Role::Settling(None)) {
-            Role::Leading(leader) => Some(leader.into_history()),
+            Role::Leading(leader) => {
+                self.election.role_failed();
+                if why == QUORUM_LOST {
+                    self.election.quorum_lost(leader.has_dropped_voter());
+                }
+                Some(leader.into_history())
+            }
             Role::Learning(learner, _) => {
                 self.election.given_up(learner.leader());
                 learner.into_history()

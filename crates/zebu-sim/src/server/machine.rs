@@ -11,7 +11,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use zebu_member::{Event, LearnerPort, MemberRole, Outside, Route};
-use zebu_node::{Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Stopped, WatchTable};
+use zebu_node::{
+    Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Room, Shortage, Stopped, WatchTable,
+};
 use zebu_proto::quorum::{ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
@@ -59,9 +61,16 @@ pub(crate) struct Conditions {
     pub(crate) is_healed: bool,
     /// How much longer the disk stays stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
+    /// The additional time of a write to an epoch file, in milliseconds. The server does nothing else meanwhile.
+    pub(crate) epoch_ms: u64,
     /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
     /// nearly full, not completely full, so writing to the log still succeeds.
     pub(crate) has_room: bool,
+    /// Whether the reserve of the disk is used up too.
+    pub(crate) is_exhausted: bool,
+    pub(crate) lacks_memory: bool,
+    /// Whether a snapshot that would make room waits for a transaction.
+    pub(crate) wants_txn: bool,
     /// Number of steps left until a scheduled power failure interrupts the saving of an ensemble configuration. `None`
     /// if no power failure is scheduled.
     pub(crate) crash_in: Option<u64>,
@@ -244,6 +253,7 @@ impl Machine {
     }
 
     fn save_epoch(&mut self, file: EpochFile, epoch: Epoch) -> Result<(), Stopped> {
+        self.busy_ms += self.conditions.epoch_ms;
         self.take_time(15);
         let saved = self.write_epoch(file, epoch);
         self.stored(saved)?;
@@ -430,6 +440,20 @@ impl Host for Machine {
             Some(Bug::RoomIgnored) => true,
             Some(Bug::RoomUnnoticed) => !self.wrong.was_low,
             _ => self.conditions.has_room,
+        }
+    }
+
+    fn room(&self) -> Room {
+        let disk = match (self.conditions.is_exhausted, self.has_room()) {
+            (true, _) => Shortage::Exhausted,
+            (false, false) => Shortage::Disk,
+            (false, true) => Shortage::None,
+        };
+        Room {
+            disk,
+            lacks_memory: self.conditions.lacks_memory,
+            wants_txn: self.conditions.wants_txn,
+            ..Room::PLENTY
         }
     }
 

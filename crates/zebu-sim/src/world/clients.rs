@@ -312,7 +312,7 @@ impl World {
                 return self.take_snapshot(index);
             }
         }
-        let number = usize::try_from(self.random.below(self.clients.len() as u64)).unwrap_or(0);
+        let number = usize::try_from(self.random.below(self.plan.clients as u64)).unwrap_or(0);
         let Some(client) = self.clients.get(number) else {
             return Ok(());
         };
@@ -704,7 +704,7 @@ impl World {
         let session = self.clients[number].session;
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
-            What::Write { data, .. } if self.plan.low_disk_ms_max.is_some() && err == ErrorCode::NotReadOnly.code() => {
+            What::Write { data, .. } if self.room.was_short && err == ErrorCode::NotReadOnly.code() => {
                 // Check that the rejected write never takes effect. Skip clients that reuse xids after reconnecting,
                 // because they can receive an error that was meant for an earlier request with the same xid. See
                 // `Learning::requester_of` in `zebu-node`.
@@ -724,7 +724,8 @@ impl World {
                     data: data.as_deref(),
                 };
                 self.checker.write_answered(&answer)?;
-                if err == 0 {
+                // Deletes succeed on nearly full disks too.
+                if err == 0 && data.is_some() {
                     self.room.written_at = self.room.written_at.max(asked.at);
                 }
             }

@@ -42,6 +42,9 @@ impl World {
 
     pub(super) fn notify(&mut self, from: usize, to: usize, notification: &[u8]) -> Outcome<()> {
         let sid = self.servers[from].sid;
+        if self.impaired.one_way.contains(&(from, to)) {
+            return Ok(());
+        }
         if self.blocked.contains(&(from, to)) {
             for pair in [(from, to), (to, from)] {
                 self.links.entry(pair).or_insert((None, false)).1 = false;

@@ -3,7 +3,7 @@
 use zebu_member::{Member, MemberConfig};
 use zebu_node::{ContainerConfig, NodeConfig};
 use zebu_proto::quorum::Role;
-use zebu_zab::{ElectionTimes, Faults, Members, PeerConfig, Times};
+use zebu_zab::{ElectionTimes, Faults, Members, PeerConfig, Remedy, Times};
 
 use super::turn::SESSION_MS_MAX;
 use super::*;
@@ -100,7 +100,7 @@ impl World {
         };
         match Process::start(&self.servers[index].disk, setup) {
             Ok(mut process) => {
-                process.member.peer_mut().put_in(self.faults());
+                process.member.peer_mut().put_in(self.faults(index));
                 let own = process.member.peer().own();
                 let server = &mut self.servers[index];
                 server.private.has_lost_log = false;
@@ -128,7 +128,7 @@ impl World {
 
     /// Returns this run's fault injection settings for the servers' protocol code. Some settings inject bugs. Others
     /// trigger rare but valid behaviour, such as an early leadership handover.
-    pub(super) fn faults(&self) -> Faults {
+    fn faults(&self, index: usize) -> Faults {
         let plan = self.plan;
         let truncates = matches!(
             plan.bug,
@@ -140,7 +140,25 @@ impl World {
             commits_early: self.commits_early,
             truncates_anywhere: truncates || self.cuts_at_epoch_starts,
             forgets_changes: self.has(Bug::LoggedListDropped),
+            without: match self.servers[index].is_earlier_release {
+                true => &Remedy::ALL,
+                false => plan.bug.map_or(&[], Bug::switches_off),
+            },
         }
+    }
+
+    /// Passes changed fault injection settings to a running server.
+    pub(super) fn renew_faults(&mut self, index: usize) {
+        let faults = self.faults(index);
+        if let Some(process) = &mut self.servers[index].process {
+            process.member.peer_mut().put_in(faults);
+        }
+    }
+
+    pub(super) fn run_earlier_release(&mut self, index: usize) {
+        self.trace(index, || "acts as an earlier release".to_owned());
+        self.servers[index].is_earlier_release = true;
+        self.renew_faults(index);
     }
 
     /// Stops a process after a disk error, and schedules its restart. Does nothing if the process has already stopped.

@@ -4,6 +4,7 @@ mod clients;
 mod election;
 mod faults;
 mod implementation;
+mod lasting;
 mod life;
 mod membership;
 mod queue;
@@ -29,6 +30,8 @@ use zebu_zab::{LearnerId, LogRead};
 
 use self::clients::Client;
 use self::implementation::Private;
+use self::lasting::Impaired;
+pub use self::lasting::Impairment;
 use self::queue::Queue;
 use self::quorum::{Link, Parcel};
 use self::room::Room;
@@ -76,6 +79,10 @@ struct Server {
     stalled_until: u64,
     /// The disk is nearly full until this time.
     low_until: u64,
+    /// The reserve of the disk is used up until this time.
+    exhausted_until: u64,
+    /// The memory is nearly used up until this time.
+    lacks_memory_until: u64,
     /// How far the server's monotonic clock is ahead of simulation time, in milliseconds.
     clock_ahead: u64,
     /// Sum of all adjustments to the server's wall clock, in milliseconds. Negative if the clock was set back overall.
@@ -85,6 +92,8 @@ struct Server {
     was_trusted: bool,
     /// Whether the server was removed permanently.
     is_gone: bool,
+    /// Whether the server lacks the rules against partial failures, as earlier releases do.
+    is_earlier_release: bool,
     /// Whether the server has served clients since its disk was last wiped.
     is_refilled: bool,
     /// The state that the server has acknowledged, and therefore must keep on its disk.
@@ -107,10 +116,13 @@ impl Server {
             busy_until: 0,
             stalled_until: 0,
             low_until: 0,
+            exhausted_until: 0,
+            lacks_memory_until: 0,
             clock_ahead: 0,
             wall_ahead: 0,
             was_trusted: false,
             is_gone: false,
+            is_earlier_release: false,
             is_refilled: true,
             durable: Durable::default(),
             private: Private::default(),
@@ -199,6 +211,7 @@ pub(crate) struct World {
     conns: BTreeMap<LearnerId, Link>,
     /// The (sender, receiver) pairs for which the network drops all messages.
     blocked: BTreeSet<(usize, usize)>,
+    impaired: Impaired,
     /// The election connections, keyed by (sender, receiver).
     links: BTreeMap<(usize, usize), ElectionLink>,
     clients: Vec<Client>,
@@ -272,6 +285,7 @@ impl World {
             crash_in: None,
             conns: BTreeMap::new(),
             blocked: BTreeSet::new(),
+            impaired: Impaired::default(),
             links: BTreeMap::new(),
             clients: Vec::new(),
             lines: BTreeMap::new(),
@@ -317,19 +331,39 @@ impl World {
         while self.now < end {
             self.step()?;
         }
+        if self.plan.has_lasting_faults {
+            self.heal_and_wait()?;
+            self.check_lasting_faults()?;
+        }
         self.recover()
     }
 
-    /// Stops all faults. Checks that all servers serve clients and have the same state in memory and on disk.
-    fn recover(&mut self) -> Outcome<Report> {
+    /// Stops all faults, and checks that all servers serve clients in time.
+    fn heal_and_wait(&mut self) -> Outcome<()> {
         self.heal();
-        let awake = self.servers.iter().map(|server| server.paused_until).max().unwrap_or(0);
+        let awake = self
+            .servers
+            .iter()
+            .map(|server| {
+                server
+                    .paused_until
+                    .max(server.exhausted_until)
+                    .max(server.lacks_memory_until)
+            })
+            .max()
+            .unwrap_or(0);
         while self.now < awake {
             self.step()?;
         }
         let healed_at = self.now;
         self.run_until(RECOVERY_MS_MAX, Self::all_serve)?;
         self.report.recovery_ms = self.now - healed_at;
+        Ok(())
+    }
+
+    /// Stops all faults. Checks that all servers serve clients and have the same state in memory and on disk.
+    fn recover(&mut self) -> Outcome<Report> {
+        self.heal_and_wait()?;
         if self.plan.low_disk_ms_max.is_some() {
             self.check_room()?;
         }
@@ -346,6 +380,15 @@ impl World {
         self.report.acknowledged = self.checker.acknowledged();
         self.check_end()?;
         Ok(self.report)
+    }
+
+    fn run_for(&mut self, ms: u64) -> Outcome<()> {
+        let end = self.now + ms;
+        while self.queue.first().is_some_and(|(at, _)| at <= end) {
+            self.step()?;
+        }
+        self.now = end;
+        Ok(())
     }
 
     /// Runs until a condition holds. Returns a violation if this takes longer than `ms_max`.

@@ -22,6 +22,8 @@ pub(super) struct Link {
     pub(super) connection: u64,
     /// Whether the connection is broken. A broken connection delivers nothing, and neither end is notified.
     is_broken: bool,
+    /// Whether a message to the learner (index 0) or to the leader (index 1) was lost. Nothing more arrives there.
+    is_deaf: [bool; 2],
     /// Whether each end has closed the connection. Index 0 is the learner, index 1 the leader.
     is_closed: [bool; 2],
     /// Arrival time of the last message to the learner (index 0) and to the leader (index 1). Later messages must not
@@ -52,7 +54,15 @@ impl Link {
     }
 
     fn is_whole(&self) -> bool {
-        !self.is_broken && self.is_closed == [false; 2]
+        !self.is_broken && self.is_closed == [false; 2] && self.is_deaf == [false; 2]
+    }
+
+    /// Returns whether a message that is due now is lost, because its direction does not work.
+    fn loses(&mut self, is_to_leader: bool, impaired: &Impaired) -> bool {
+        let pair = (self.receiver(!is_to_leader).server, self.receiver(is_to_leader).server);
+        let is_deaf = &mut self.is_deaf[usize::from(is_to_leader)];
+        *is_deaf |= impaired.loses_packets(pair);
+        *is_deaf
     }
 
     fn belongs_to(&self, side: Side) -> bool {
@@ -85,6 +95,11 @@ impl World {
         if !still_wants {
             return Ok(());
         }
+        if let Some(route) = routes.first().filter(|route| self.is_swallowed(from, route)) {
+            return self.act(from, |member, machine| {
+                member.leader_connected(machine, connection, route.sid)
+            });
+        }
         let Some((leader, sid)) = routes.iter().find_map(|route| self.reach(from, route)) else {
             if tries_left > 1 {
                 let dial = Event::Dial {
@@ -105,6 +120,7 @@ impl World {
             learner: from,
             connection,
             is_broken: false,
+            is_deaf: [false; 2],
             is_closed: [false; 2],
             last: [self.now; 2],
             after_tree: None,
@@ -117,6 +133,12 @@ impl World {
         self.act(from, |member, machine| {
             member.leader_connected(machine, connection, sid)
         })
+    }
+
+    /// Returns whether a connection seems to open, although it does not reach the server.
+    fn is_swallowed(&self, from: Side, route: &Route) -> bool {
+        let pair = self.index_of(route.sid).map(|target| (from.server, target));
+        pair.is_some_and(|pair| self.impaired.swallowed.contains(&pair) || self.impaired.loses_packets(pair))
     }
 
     /// Returns the server at the addresses in `route`, or `None` if it cannot be reached.
@@ -134,7 +156,8 @@ impl World {
             .iter()
             .any(|pair| self.blocked.contains(pair));
         let process = self.servers[target].process.as_ref()?;
-        let is_open = !is_blocked && process.machine.port == Some(wanted);
+        let is_refused = self.impaired.refused.contains(&(from.server, target));
+        let is_open = !is_blocked && !is_refused && process.machine.port == Some(wanted);
         is_open.then(|| (self.side(target), route.sid))
     }
 
@@ -219,6 +242,9 @@ impl World {
         let connection = link.connection;
         if self.blocked.contains(&(from.server, to.server)) {
             link.is_broken = true;
+            return Ok(());
+        }
+        if link.loses(is_to_leader, &self.impaired) {
             return Ok(());
         }
         if let Some((server, left)) = self.cut_after.filter(|(server, _)| *server == to.server)
@@ -407,7 +433,8 @@ impl World {
             return Ok(());
         };
         let (is_leader, connection) = (link.leader == side, link.connection);
-        if std::mem::replace(&mut link.is_closed[usize::from(is_leader)], true) {
+        if link.loses(is_leader, &self.impaired) || std::mem::replace(&mut link.is_closed[usize::from(is_leader)], true)
+        {
             return Ok(());
         }
         if link.is_closed == [true; 2] {

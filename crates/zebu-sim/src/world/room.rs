@@ -21,6 +21,8 @@ pub(super) struct Room {
     pub(super) written_at: u64,
     /// When the latest leader was established.
     pub(super) led_since: u64,
+    /// Whether any server has lacked room so far. Until then, no write may be refused.
+    pub(super) was_short: bool,
 }
 
 impl World {
@@ -40,7 +42,11 @@ impl World {
         let first = usize::try_from(self.random.below(all as u64)).unwrap_or(0);
         for index in (first..first + count).map(|index| index % all) {
             let ms = self.random.between(100, 2 * pause_max);
-            self.fill(index, ms);
+            match self.random.below(8) {
+                0 => self.exhaust(index, ms),
+                1 => self.fill_memory(index, ms),
+                _ => self.fill(index, ms),
+            }
         }
     }
 
@@ -48,6 +54,26 @@ impl World {
     pub(super) fn fill(&mut self, index: usize, ms: u64) {
         self.trace(index, || format!("its disk is nearly full for {ms} ms"));
         self.servers[index].low_until = self.now + ms;
+        self.begin_shortage(index, ms);
+    }
+
+    /// Uses up the reserve of a server's disk for `ms`. As on a real server, writes to the log wait for room.
+    pub(super) fn exhaust(&mut self, index: usize, ms: u64) {
+        self.trace(index, || format!("its reserve is used up for {ms} ms"));
+        let server = &mut self.servers[index];
+        server.exhausted_until = server.exhausted_until.max(self.now + ms);
+        server.stalled_until = server.stalled_until.max(self.now + ms);
+        self.begin_shortage(index, ms);
+    }
+
+    fn fill_memory(&mut self, index: usize, ms: u64) {
+        self.trace(index, || format!("it lacks memory for {ms} ms"));
+        self.servers[index].lacks_memory_until = self.now + ms;
+        self.begin_shortage(index, ms);
+    }
+
+    fn begin_shortage(&mut self, index: usize, ms: u64) {
+        self.room.was_short = true;
         self.at(0, Event::Measure(index));
         self.at(ms, Event::Measure(index));
     }
@@ -120,7 +146,7 @@ impl World {
         self.newest_config().is_participant(self.servers[index].sid)
     }
 
-    fn leads(&self, index: usize) -> bool {
+    pub(super) fn leads(&self, index: usize) -> bool {
         let process = self.servers[index].process.as_ref();
         process.is_some_and(|process| process.member.role() == MemberRole::Leader)
     }
@@ -144,7 +170,7 @@ impl World {
 }
 
 /// Adds context to the start of a violation's description.
-fn because(why: &str, violation: Violation) -> Violation {
+pub(super) fn because(why: &str, violation: Violation) -> Violation {
     let Violation { what, at_ms } = violation;
     let what = format!("{why}: {what}");
     Violation { what, at_ms }

@@ -129,12 +129,7 @@ impl Ensemble {
     /// # Errors
     /// Returns the first invariant violation.
     pub fn run_for(&mut self, ms: u64) -> Result<(), Violation> {
-        let end = self.world.now + ms;
-        while self.world.queue.first().is_some_and(|(at, _)| at <= end) {
-            self.world.step()?;
-        }
-        self.world.now = end;
-        Ok(())
+        self.world.run_for(ms)
     }
 
     /// Runs until a server other than `except` leads with a quorum. Returns its index.
@@ -215,6 +210,24 @@ impl Ensemble {
         self.world.fill(index, ms);
     }
 
+    /// Impairs a server until [`Ensemble::recover`]. A hanging or nearly full disk recovers after `disk_ms`.
+    pub fn impair(&mut self, index: usize, impairment: Impairment, disk_ms: u64) {
+        self.world.impair(index, impairment, disk_ms);
+    }
+
+    /// Makes a server lack the rules against partial failures, as earlier releases do.
+    pub fn run_earlier_release(&mut self, index: usize) {
+        self.world.run_earlier_release(index);
+    }
+
+    /// Writes through each of `servers` for a while.
+    ///
+    /// # Errors
+    /// Returns the first invariant violation. It is one if none of the servers acknowledges a write for `limit_ms`.
+    pub fn check_service(&mut self, servers: &[usize], limit_ms: u64) -> Result<(), Violation> {
+        self.world.check_service(servers, limit_ms)
+    }
+
     /// Moves a server's clocks ahead by `ms`.
     pub fn jump(&mut self, index: usize, ms: u64) {
         self.world.servers[index].clock_ahead += ms;
@@ -248,13 +261,9 @@ impl Ensemble {
     /// transaction has that zxid. This imitates a quirk of Java ZooKeeper.
     pub fn cut_at_epoch_starts(&mut self) {
         self.world.cuts_at_epoch_starts = true;
-        let faults = self.world.faults();
-        let processes = self
-            .world
-            .servers
-            .iter_mut()
-            .filter_map(|server| server.process.as_mut());
-        processes.for_each(|process| process.member.peer_mut().put_in(faults));
+        for index in 0..self.world.servers.len() {
+            self.world.renew_faults(index);
+        }
     }
 
     /// Makes followers acknowledge each transaction individually during synchronization, before they acknowledge

@@ -50,10 +50,19 @@ impl World {
         Conditions {
             now: self.now_at(index),
             is_healed: self.is_healed,
-            stalled_ms: self.servers[index].stalled_until.saturating_sub(self.now),
+            stalled_ms: self.stalled_ms(index),
+            epoch_ms: self.impaired.epoch_ms(index, self.now),
             has_room: self.servers[index].low_until <= self.now,
+            is_exhausted: self.servers[index].exhausted_until > self.now,
+            lacks_memory: self.servers[index].lacks_memory_until > self.now,
+            wants_txn: !self.is_healed && self.servers[index].low_until > self.now && self.acts.is_multiple_of(64),
             crash_in: self.crash_in,
         }
+    }
+
+    /// The additional time of a write to the log that begins now.
+    fn stalled_ms(&self, index: usize) -> u64 {
+        self.servers[index].stalled_until.saturating_sub(self.now) + self.impaired.slow_ms(index)
     }
 
     /// Passes an event to a server's protocol code. The resulting work is done either immediately or after a short
@@ -211,8 +220,7 @@ impl World {
             } => self.connect(side, ms + delay_ms, connection, routes),
             Step::EndLinks => self.close_all(side, ms),
             Step::Log => {
-                let stalled_ms = self.servers[index].stalled_until.saturating_sub(self.now);
-                let delay = ms.max(stalled_ms) + self.random.between(1, 15);
+                let delay = ms.max(self.stalled_ms(index)) + self.random.between(1, 15);
                 self.at(delay, Event::Flush(side));
             }
             Step::ReadLog(read) => {

@@ -1,5 +1,6 @@
 //! Scenarios in which disks fail or lose data, or processes crash between disk operations.
 
+use zebu_proto::ErrorCode;
 use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan};
 
 use crate::{holds, plan, with_seeds, write};
@@ -161,21 +162,25 @@ fn leader_makes_way_again_if_its_disk_had_room_in_between() {
     });
 }
 
-/// The leader and one follower have nearly full disks. The other follower soon becomes leader, regardless of its sid,
-/// and accepts writes.
+/// The leader and one follower have nearly full disks. Writes are refused until that follower has room again. Then
+/// the leader makes way.
 #[test]
-fn leaders_on_nearly_full_disks_make_way_for_the_only_server_with_room() {
+fn a_leader_on_a_nearly_full_disk_makes_way_once_a_quorum_has_room() {
     for next in 1..3 {
         with_seeds(|seed| {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
             let leader = ensemble.leader()?;
-            let spared = (leader + next) % 3;
-            for index in (0..3).filter(|index| *index != spared) {
-                ensemble.fill_disk(index, 60_000);
-            }
-            ensemble.run_for(8000)?;
-            assert_eq!(ensemble.leader()?, spared);
+            ensemble.fill_disk((leader + next) % 3, 4000);
             let client = ensemble.client(leader, 10_000);
+            ensemble.run_for(500)?;
+            ensemble.fill_disk(leader, 60_000);
+            ensemble.run_for(500)?;
+            ensemble.ask(client, &[Op::Create("/a", CreateMode::Persistent)]);
+            ensemble.run_for(200)?;
+            assert_eq!(ensemble.answers(client), [ErrorCode::NotReadOnly.code()]);
+            assert_eq!(ensemble.leader()?, leader);
+            ensemble.run_for(5000)?;
+            assert_ne!(ensemble.leader()?, leader);
             ensemble.until_connected(client)?;
             ensemble.ask(client, &[Op::Create("/a", CreateMode::Persistent)]);
             ensemble.run_for(200)?;

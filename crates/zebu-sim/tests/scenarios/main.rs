@@ -8,6 +8,7 @@ mod identity;
 mod membership;
 mod oracle;
 mod order;
+mod partial;
 mod sessions;
 mod sync;
 mod time;

@@ -95,6 +95,16 @@ impl Leader {
         self.histories.insert(sid, epoch);
     }
 
+    /// Names the servers that have just failed to lead. See [`Leader::is_needed`].
+    pub(crate) fn pass_over(&mut self, failed: BTreeSet<Sid>) {
+        self.passed_over = failed;
+    }
+
+    /// Returns since when this leader waits for promises, if it has refused that of a server that has failed to lead.
+    pub(crate) fn passes_over_since(&self) -> Option<Millis> {
+        (self.phase == Phase::Promises && !self.ahead.is_disjoint(&self.passed_over)).then_some(self.phase_began)
+    }
+
     /// Records whether a voter still supports this server, according to its latest notification.
     pub(crate) fn note_support(&mut self, sid: Sid, supports: bool) {
         if supports {
@@ -212,8 +222,9 @@ impl Leader {
 
     /// Returns whether this server must step down because the voter `sid` has a longer history.
     ///
-    /// Normally it must, so that the voter can be elected instead. There are two exceptions:
+    /// Normally it must, so that the voter can be elected instead. There are three exceptions:
     ///
+    /// - The voter has just failed to lead. If a quorum lacks its last transactions, they were never committed.
     /// - The voter has weight 0, so it could not win a new election.
     /// - The voter is only in an uncommitted configuration, so it may hold transactions that can no longer be
     ///   committed.
@@ -221,8 +232,9 @@ impl Leader {
     /// Even then, this server must step down if it cannot form a quorum without the voters that are ahead of it.
     fn is_needed(&self, sid: Option<Sid>) -> bool {
         let (members, ahead) = (&self.members, &self.ahead);
-        sid.is_some_and(|sid| members.committed().is_participant(sid) && members.may_lead(sid))
-            || !members.all_quorums(|sid| !ahead.contains(&sid))
+        sid.is_some_and(|sid| {
+            members.committed().is_participant(sid) && members.may_lead(sid) && !self.passed_over.contains(&sid)
+        }) || !members.all_quorums(|sid| !ahead.contains(&sid))
     }
 
     pub(super) fn check_promises(&mut self, now: Millis, out: &mut Effects) {

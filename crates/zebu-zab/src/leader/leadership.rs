@@ -3,6 +3,9 @@
 use super::reconfiguration::RETIRED;
 use super::*;
 
+/// Reason reported when an established leader has lost its followers.
+pub(crate) const QUORUM_LOST: &str = "too few followers are left for a quorum";
+
 impl Leader {
     // Stepping down.
 
@@ -44,6 +47,26 @@ impl Leader {
     }
 
     // Timeouts and leadership checks.
+
+    /// Steps down if a commit has waited for this server's disk for `initLimit`, and at least for `syncLimit`.
+    ///
+    /// The followers that reach this server are then no quorum by themselves, but they may be one with the voters that
+    /// do not. As long as they receive pings, they would never find out.
+    pub(crate) fn watch_own_disk(&mut self, now: Millis, out: &mut Effects) {
+        let oldest = self.outstanding.front().map(|proposal| proposal.zxid);
+        let waiting = oldest.filter(|zxid| *zxid > self.flushed);
+        if self.stalled.map(|(zxid, _)| zxid) != waiting {
+            self.stalled = waiting.map(|zxid| (zxid, now));
+        }
+        let limit_ms = self.times.init_ms().max(self.times.sync_ms());
+        let is_late = self.stalled.is_some_and(|(_, since)| now.since(since) > limit_ms);
+        if is_late && self.members.all_quorums(|sid| sid != self.me) {
+            self.resign(
+                "commits wait for this server's disk, which does not complete a write",
+                out,
+            );
+        }
+    }
 
     /// Starts handling a `sync` request. [`LeaderEffect::Synced`] is emitted once all earlier proposals are committed
     /// and a quorum has confirmed this server's leadership since the call. Without that confirmation, another leader
@@ -121,6 +144,10 @@ impl Leader {
         }
     }
 
+    pub(crate) const fn has_dropped_voter(&self) -> bool {
+        self.has_dropped_voter
+    }
+
     /// Checks timeouts and sends pings. Disconnects learners that have been silent for too long or have not
     /// acknowledged a proposal in time.
     pub(crate) fn tick(&mut self, now: Millis, out: &mut Effects) {
@@ -169,6 +196,8 @@ impl Leader {
                 }
             })
             .collect();
+        let mut dropped = late.iter().filter_map(|(id, _)| self.learners.get(id)?.sid);
+        self.has_dropped_voter = dropped.any(|sid| self.members.is_voter(sid));
         for (id, why) in late {
             self.close(id, why, out);
         }
@@ -181,7 +210,7 @@ impl Leader {
             // stall until it times out.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
-                return self.resign("too few followers are left for a quorum", out);
+                return self.resign(QUORUM_LOST, out);
             }
             if self.is_survivor() {
                 // The ensemble has two voters, and this server now counts as a quorum by itself. Commit the proposals

@@ -18,6 +18,7 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerMessage, QuorumConfig, Role};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+pub(crate) use self::leadership::QUORUM_LOST;
 pub use self::reconfiguration::RETIRED;
 use crate::catch_up::{CatchUp, Committed, LogRead, LogReads, Next, SyncLimits};
 use crate::history::{LogPart, Proposal, RecentHistory};
@@ -208,6 +209,10 @@ pub struct Leader {
     last_committed: Zxid,
     /// Last transaction that is durable on this server.
     flushed: Zxid,
+    /// The oldest uncommitted proposal, if it is not durable on this server, and when that was first noticed.
+    stalled: Option<(Zxid, Millis)>,
+    /// Whether the last check of the timeouts has disconnected a voter.
+    has_dropped_voter: bool,
     next_ping: Millis,
     /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
@@ -240,6 +245,8 @@ pub struct Leader {
     histories: BTreeMap<Sid, i64>,
     /// Voters that had a longer history than this server when they connected.
     ahead: BTreeSet<Sid>,
+    /// Servers that have failed to lead just before this one was elected.
+    passed_over: BTreeSet<Sid>,
     /// Voters that have switched their support to another server since this server was elected.
     elsewhere: BTreeSet<Sid>,
     /// Whether the oracle allows this server to form a quorum on its own. The oracle (`oraclePath`) is an external
@@ -298,6 +305,8 @@ impl Leader {
             last_proposed: own.last_zxid,
             last_committed: own.last_zxid,
             flushed: own.last_zxid,
+            stalled: None,
+            has_dropped_voter: false,
             next_ping: now,
             next_call: now,
             round: 0,
@@ -314,6 +323,7 @@ impl Leader {
             logged_after: BTreeMap::new(),
             histories: BTreeMap::new(),
             ahead: BTreeSet::new(),
+            passed_over: BTreeSet::new(),
             elsewhere: BTreeSet::new(),
             may_lead_alone: false,
             is_elected_alone: false,

@@ -76,6 +76,9 @@ impl Peer {
         }
         self.note_disloyal(from, notification, now, out);
         self.note_elsewhere(from, notification, out);
+        if self.config.members.is_voter(from) {
+            self.note_rival(notification, now, out);
+        }
     }
 
     /// Makes a newly elected leader step down early if one of its supporters has started another election.
@@ -118,6 +121,9 @@ impl Peer {
         };
         leader.note_support(from, !is_elsewhere);
         if is_elsewhere && !leader.may_get_support(&self.config.members) {
+            if notification.vote.order(&self.election.decided_vote()).is_gt() {
+                self.election.outranked();
+            }
             self.settle("too many voters support another server", out);
         }
     }
@@ -149,6 +155,7 @@ impl Peer {
         match decision {
             Decision::Lead => {
                 let mut leader = Leader::new(config.sid, config.members.clone(), config.times, own, history, now);
+                leader.pass_over(self.election.failed_winners());
                 leader.limit_syncs(self.sync_limits);
                 if self.reads_log {
                     leader.read_log();
