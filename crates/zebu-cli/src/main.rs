@@ -1,5 +1,6 @@
 //! The `zebu` command-line program.
 
+mod allocator;
 mod check_config;
 mod date;
 mod doctor;
@@ -15,20 +16,21 @@ mod size;
 mod status;
 
 use std::process::ExitCode;
+use std::sync::LazyLock;
 
-use clap::{Args, FromArgMatches, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 
-/// The global allocator. mimalloc is fast and memory-efficient when several threads make many long-lived allocations,
-/// as they do in a server.
-///
-/// Transparent huge pages are disabled with the `no_thp` feature, because each thread would occupy a whole huge page.
-/// In measurements, they raised idle memory use from 1 MB to 10 MB and gave no speedup under load.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+/// What `--version` prints after the program's name. Scripts read the first line.
+static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
+    let reported = zebu_server::version();
+    let release = reported.split('-').next().unwrap_or_default();
+    let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("ZEBU_SOURCE_COMMIT"));
+    format!("{version}\ncommit {commit}\nbehaves like Apache ZooKeeper {release}")
+});
 
 /// A ZooKeeper-compatible coordination service that needs no JVM.
 #[derive(Parser)]
-#[command(version, about, long_about = None, arg_required_else_help = true)]
+#[command(version, long_version = LONG_VERSION.as_str(), about, long_about = None, arg_required_else_help = true)]
 struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -47,19 +49,8 @@ enum Command {
     Word(status::Word),
 }
 
-/// A fast path for parsing `zebu serve`, which saves startup time by not building parsers for the other subcommands.
-/// Returns `None` if the full parser is needed: for other subcommands, help requests and invalid arguments.
-fn parse_serve() -> Option<serve::Serve> {
-    let mut arguments = std::env::args_os().skip(1).peekable();
-    if arguments.peek()? != "serve" {
-        return None;
-    }
-    let parser = serve::Serve::augment_args(clap::Command::new("serve"));
-    serve::Serve::from_arg_matches(&parser.try_get_matches_from(arguments).ok()?).ok()
-}
-
 fn main() -> ExitCode {
-    match parse_serve().map_or_else(|| Cli::parse().command, Command::Serve) {
+    match Cli::parse().command {
         Command::Health(health) => health.run(),
         Command::Serve(serve) => serve.run(),
         Command::CheckConfig(check) => check.run(),
