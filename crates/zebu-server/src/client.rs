@@ -549,9 +549,12 @@ fn forget_front(kept: &mut Vec<u8>, used: usize) {
 mod tests {
     use std::io::{Read, Write};
 
+    use zebu_testkit::client::{Op, Session};
+    use zebu_testkit::socket::word;
+    use zebu_testkit::wait::until;
+
     use super::*;
     use crate::captured_log::CapturedLog;
-    use crate::stalled_tests::support::{Client, op, until, watch, word};
     use crate::{Config, Server};
 
     /// After the server closes a connection, for example on losing its leader, late requests must be ignored.
@@ -559,20 +562,12 @@ mod tests {
     fn connection_closed_by_the_node_reads_no_more_requests() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let _client = Client::new(server.client_address(), 30_000);
+        let _client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
         let conn = shared.conns.lock().values().next().unwrap().clone();
         let mut incoming = Incoming::new(shared.clone(), ConnHandle(conn.clone()));
         incoming.is_new = false;
-        let body = watch("/");
-        let len = u32::try_from(8 + body.len()).unwrap();
-        let request = [
-            &len.to_be_bytes()[..],
-            &1i32.to_be_bytes(),
-            &op::EXISTS.to_be_bytes(),
-            &body,
-        ]
-        .concat();
+        let request = Op::ExistsAndWatch("/".into()).frame(1);
         assert_eq!(incoming.receive(&request), Flow::Read);
         conn.close(Close::Now);
         assert_eq!(incoming.receive(&request), Flow::Closed);
@@ -586,12 +581,12 @@ mod tests {
     fn client_sees_the_end_while_others_still_hold_the_connection() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let mut client = Client::new(server.client_address(), 30_000);
+        let client = Session::new(server.client_address(), 30_000);
         let conn = server.shared.conns.lock().values().next().unwrap().clone();
         conn.close(Close::Now);
-        assert_eq!(client.socket.read(&mut [0]).unwrap(), 0);
+        assert_eq!(client.socket().read(&mut [0]).unwrap(), 0);
         until("the socket is closed in both directions", || {
-            client.socket.write_all(&[0]).is_err()
+            client.socket().write_all(&[0]).is_err()
         });
         drop(conn);
         server.stop();
@@ -603,12 +598,12 @@ mod tests {
     fn requests_that_have_arrived_are_handled_after_a_write_has_failed() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let mut client = Client::new(server.client_address(), 30_000);
+        let mut client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
         until("the session", || shared.sessions.load(Ordering::Relaxed) == 1);
         let conn = shared.conns.lock().values().next().unwrap().clone();
         conn.output_failed();
-        client.send(op::CLOSE_SESSION, &[]);
+        client.send(&Op::Close);
         until("the end of the session", || {
             shared.sessions.load(Ordering::Relaxed) == 0
         });
@@ -623,7 +618,7 @@ mod tests {
         let mut config = Config::for_test(dir.path());
         config.auth.enforced_schemes = Some(vec!["digest".into()]);
         let server = Server::start(config).unwrap();
-        let _client = Client::new(server.client_address(), 30_000);
+        let _client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
         let conn = shared.conns.lock().values().next().unwrap().clone();
         let mut incoming = Incoming::new(shared.clone(), ConnHandle(conn.clone()));

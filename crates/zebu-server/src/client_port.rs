@@ -162,9 +162,10 @@ pub(crate) fn tls(config: &Config) -> Result<Option<Arc<TlsContext>>, StartError
 #[cfg(test)]
 mod tests {
     use zebu_proto::Sid;
+    use zebu_testkit::client::{Handshake, Session};
+    use zebu_testkit::socket::{connect, word};
 
     use super::*;
-    use crate::stalled_tests::support::{Client, Handshake, connect, word};
 
     #[test]
     fn startup_probe_fails_while_the_data_is_loaded() {
@@ -191,7 +192,7 @@ mod tests {
             assert_eq!(word(address, b"ruok"), "imok");
             assert_eq!(word(address, b"ruok\n"), "imok");
             assert!(word(address, b"srvr").contains("not currently serving requests"));
-            assert!(Client::shake_hands(address, &Handshake::new(30_000)).is_none());
+            assert!(Session::shake_hands(address, &Handshake::new(30_000)).is_none());
         });
         config.server_id = Some(Sid(1));
         for sid in 1..=2 {

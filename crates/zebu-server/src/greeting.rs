@@ -249,9 +249,10 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::Ipv4Addr;
 
+    use zebu_testkit::certificates::Authority;
+    use zebu_testkit::socket::connect;
+
     use crate::config::Listen;
-    use crate::stalled_tests::support::certificates::Authority;
-    use crate::stalled_tests::support::connect;
     use crate::{Config, Server};
 
     /// The server must not send a TLS alert to a plain-text client, which would misread it as a packet length.

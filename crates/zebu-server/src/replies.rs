@@ -394,7 +394,8 @@ impl Replies {
 
 #[cfg(test)]
 mod tests {
-    use crate::stalled_tests::support::Client;
+    use zebu_testkit::client::Session;
+
     use crate::{Config, Server};
 
     #[test]
@@ -402,10 +403,10 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let address = server.client_address();
-        let clients = [(); 3].map(|()| Client::new(address, 30_000));
+        let clients = [(); 3].map(|()| Session::new(address, 30_000));
         let count = || server.shared.stats.update_latency.read().count;
         assert_eq!(count(), 3);
-        assert!(clients[0].renew(address).is_some());
+        assert!(clients[0].resume(address).is_some());
         assert_eq!(count(), 3, "a resumed session does not count");
         server.stop();
     }

@@ -421,10 +421,10 @@ mod tests {
     use std::sync::mpsc::{Receiver, channel};
 
     use zebu_store::sim_disk::{Fault, SimDisk};
+    use zebu_testkit::client::Session;
 
     use super::*;
     use crate::leftovers;
-    use crate::stalled_tests::support;
 
     /// Simulates a large value that takes a long time to free: `drop` blocks until the test sends a message.
     struct Large(Receiver<()>, Arc<AtomicBool>);
@@ -459,7 +459,7 @@ mod tests {
     fn log_is_not_repaired_while_another_server_has_the_client_port() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        drop(support::Client::new(server.client_address(), 30_000));
+        drop(Session::new(server.client_address(), 30_000));
         server.stop();
         let entries = std::fs::read_dir(dir.path().join("version-2")).unwrap();
         let mut files = entries.map(|entry| entry.unwrap().path());

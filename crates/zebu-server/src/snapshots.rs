@@ -460,8 +460,10 @@ pub(crate) fn write_first(shared: &Shared) -> Result<(), StoreError> {
 
 #[cfg(test)]
 mod tests {
+    use zebu_testkit::client::Session;
+
     use super::*;
-    use crate::stalled_tests::{end_of, support};
+    use crate::stalled_tests::end_of;
     use crate::{Config, Server};
 
     /// A new log file must begin right after the snapshot's last transaction, even if the log is lagging. For example,
@@ -490,7 +492,7 @@ mod tests {
     fn stopping_server_does_not_wait_for_a_snapshot() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let _session = support::Client::new(server.client_address(), 30_000);
+        let _session = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
         let files = || std::fs::read_dir(dir.path().join("version-2")).unwrap().count();
         let capture = shared.replica.write().tree_mut().begin_capture();
@@ -512,7 +514,7 @@ mod tests {
     fn snapshot_is_completed_when_the_log_has_its_last_transaction() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let _session = support::Client::new(server.client_address(), 30_000);
+        let _session = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
         for is_logged in [false, true] {
             let work = Work::default();

@@ -8,15 +8,12 @@ use std::sync::mpsc::{Sender, channel};
 use std::time::Duration;
 
 use zebu_proto::Millis;
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::socket::{connect, read_all, word};
+use zebu_testkit::wait::until;
 
 use crate::events::NodeEvent;
 use crate::{Config, ExitCode, Fatal, Server};
-
-#[path = "../tests/it/support/mod.rs"]
-#[allow(dead_code, unreachable_pub, reason = "the other tests use more of it")]
-pub(crate) mod support;
-
-use support::{Client, create, op, set_data, string, until, watch, word};
 
 /// A running server and its data directory.
 struct Running {
@@ -81,13 +78,13 @@ fn throttle_one(config: &mut Config) {
 fn requests_above_the_throttle_wait_for_their_turn() {
     let running = start(throttle_one);
     let (mut one, mut other) = (
-        Client::new(running.address, 30_000),
-        Client::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
     );
     let release = running.stall();
-    one.send(op::CREATE, &create("/one", b"", 0));
+    one.send(&Op::create("/one", b""));
     running.wait_outstanding(1);
-    other.send(op::CREATE, &create("/other", b"", 0));
+    other.send(&Op::create("/other", b""));
     running.wait_throttled(0);
     assert_eq!(running.server.shared.limits.outstanding(), 1);
     drop(release);
@@ -103,9 +100,9 @@ fn throttled_connections_never_miss_a_wakeup() {
     std::thread::scope(|threads| {
         for _ in 0..4 {
             threads.spawn(|| {
-                let mut client = Client::new(running.address, 30_000);
+                let mut client = Session::new(running.address, 30_000);
                 for _ in 0..2000 {
-                    assert_eq!(client.call(op::SET_DATA, &set_data("/", b"")).err, 0);
+                    assert_eq!(client.ask(&Op::set("/", b"", -1)).err, 0);
                 }
             });
         }
@@ -115,10 +112,10 @@ fn throttled_connections_never_miss_a_wakeup() {
 #[test]
 fn pipelined_requests_are_submitted_up_to_the_throttle_limit() {
     let running = start(throttle_one);
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let release = running.stall();
     let xids: Vec<i32> = (0..20)
-        .map(|number| client.send(op::CREATE, &create(&format!("/{number}"), b"", 0)))
+        .map(|number| client.send(&Op::create(format!("/{number}"), b"")))
         .collect();
     running.wait_throttled(0);
     assert_eq!(running.server.shared.limits.outstanding(), 1);
@@ -136,19 +133,13 @@ fn requests_that_waited_for_too_long_are_refused_in_their_order() {
         config.request_throttle.throttled_op_wait_time_ms = NonZeroU32::new(1);
     });
     let (mut one, mut other) = (
-        Client::new(running.address, 30_000),
-        Client::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
     );
     let release = running.stall();
-    one.send(op::CREATE, &create("/one", b"", 0));
+    one.send(&Op::create("/one", b""));
     running.wait_outstanding(1);
-    let mut body = string("/");
-    body.push(0);
-    let xids = other.send_together(&[
-        (op::SET_DATA, &set_data("/", b"x")),
-        (op::PING, b""),
-        (op::GET_DATA, &body),
-    ]);
+    let xids = other.send_together(&[Op::set("/", b"x", -1), Op::Ping, Op::Get("/".into())]);
     running.wait_throttled(300);
     drop(release);
     assert_eq!(one.reply().unwrap().err, 0);
@@ -160,7 +151,7 @@ fn requests_that_waited_for_too_long_are_refused_in_their_order() {
     let expected: Vec<_> = xids.into_iter().zip([-127, 0, -127]).collect();
     assert_eq!(answers, expected);
     assert_eq!(running.server.shared.stats.requests.throttled.get(), 2);
-    assert_eq!(other.call(op::SET_DATA, &set_data("/", b"y")).err, 0, "it goes on");
+    assert_eq!(other.ask(&Op::set("/", b"y", -1)).err, 0, "it goes on");
 }
 
 #[test]
@@ -173,17 +164,17 @@ fn requests_that_wait_beyond_the_session_timeout_are_dropped_with_their_connecti
         config.sessions.min_timeout_ms = 1;
         config.tick_time_ms = 600_000;
     });
-    let (mut one, mut other) = (Client::new(running.address, 30_000), Client::new(running.address, 1));
+    let (mut one, mut other) = (Session::new(running.address, 30_000), Session::new(running.address, 1));
     let release = running.stall();
-    one.send(op::CREATE, &create("/one", b"", 0));
+    one.send(&Op::create("/one", b""));
     running.wait_outstanding(1);
-    other.send(op::CREATE, &create("/other", b"", 0));
+    other.send(&Op::create("/other", b""));
     running.wait_throttled(300);
     drop(release);
     assert_eq!(one.reply().unwrap().err, 0);
     assert_eq!(other.reply(), None);
     assert_eq!(running.server.shared.stats.requests.stale_dropped.get(), 1);
-    assert_eq!(one.call(op::EXISTS, &[&string("/other")[..], &[0]].concat()).err, -101);
+    assert_eq!(one.ask(&Op::Exists("/other".into())).err, -101);
 }
 
 #[test]
@@ -192,22 +183,22 @@ fn large_requests_share_one_memory_budget() {
         config.limits.large_requests.threshold_bytes = NonZeroU32::new(100);
         config.limits.large_requests.max_bytes = 1000;
     });
-    let connect = || Client::new(running.address, 30_000);
+    let connect = || Session::new(running.address, 30_000);
     let (mut one, mut small, mut large, mut huge) = (connect(), connect(), connect(), connect());
     let release = running.stall();
-    one.send(op::CREATE, &create("/one", &[0; 600], 0));
+    one.send(&Op::create("/one", [0; 600]));
     running.wait_outstanding(1);
-    large.send(op::CREATE, &create("/large", &[0; 600], 0));
+    large.send(&Op::create("/large", [0; 600]));
     assert_eq!(large.reply(), None, "closed");
     // Send only the length prefix, which is enough for the server to reject the frame.
-    huge.socket.write_all(&1001u32.to_be_bytes()).unwrap();
+    huge.socket().write_all(&1001u32.to_be_bytes()).unwrap();
     assert_eq!(huge.reply(), None, "closed");
-    small.send(op::CREATE, &create("/small", b"", 0));
+    small.send(&Op::create("/small", b""));
     running.wait_outstanding(2);
     drop(release);
     assert_eq!(one.reply().unwrap().err, 0);
     assert_eq!(small.reply().unwrap().err, 0);
-    one.create("/again", &[0; 600], 0);
+    one.create("/again", &[0; 600]);
     let monitor = word(running.address, b"mntr");
     assert!(monitor.contains("zk_large_requests_rejected\t2\n"), "{monitor}");
 }
@@ -219,22 +210,22 @@ fn in_flight_requests_of_a_lost_connection_are_released() {
         config.limits.large_requests.max_bytes = 1000;
     });
     let (mut lost, mut other) = (
-        Client::new(running.address, 30_000),
-        Client::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
+        Session::new(running.address, 30_000),
     );
     let release = running.stall();
-    lost.send(op::CREATE, &create("/lost", &[0; 600], 0));
+    lost.send(&Op::create("/lost", [0; 600]));
     running.wait_outstanding(1);
     drop(lost);
     drop(release);
     let large = &running.server.shared.limits.large;
     until("its room is free", || large.fits(1000));
-    other.create("/other", &[0; 600], 0);
+    other.create("/other", &[0; 600]);
 }
 
 impl Running {
     /// Stalls the node thread for `ms` milliseconds in the middle of a request, as a slow disk would.
-    fn hold_up(&self, client: &mut Client, request: (i32, &[u8]), ms: u64) {
+    fn hold_up(&self, client: &mut Session, request: &Op, ms: u64) {
         let shared = &self.server.shared;
         let first = self.stall();
         // The stall must happen after the node thread has dequeued the request. To arrange this, queue a blocking event
@@ -246,7 +237,7 @@ impl Running {
             let _ = stalled.send(());
             let _ = released.recv();
         })));
-        client.send(request.0, request.1);
+        client.send(request);
         self.wait_outstanding(1);
         drop(first);
         has_stalled.recv().unwrap();
@@ -261,8 +252,8 @@ impl Running {
 #[test]
 fn latency_is_measured_until_the_reply() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    running.hold_up(&mut client, (op::SET_DATA, &set_data("/", b"x")), 50);
+    let mut client = Session::new(running.address, 30_000);
+    running.hold_up(&mut client, &Op::set("/", b"x", -1), 50);
     assert_eq!(client.reply().unwrap().err, 0);
     let latency = || running.server.shared.stats.update_latency.read();
     until("it is counted", || latency().count > 0);
@@ -275,8 +266,8 @@ fn session_timeout_restarts_after_a_late_reply() {
         config.tick_time_ms = 100;
         config.sessions.min_timeout_ms = 100;
     });
-    let mut client = Client::new(running.address, 2000);
-    running.hold_up(&mut client, (op::SET_DATA, &set_data("/", b"x")), 2500);
+    let mut client = Session::new(running.address, 2000);
+    running.hold_up(&mut client, &Op::set("/", b"x", -1), 2500);
     assert_eq!(client.reply().unwrap().err, 0);
     for _ in 0..10 {
         let since = running.server.shared.clock.mono();
@@ -285,24 +276,21 @@ fn session_timeout_restarts_after_a_late_reply() {
         });
         assert_eq!(running.server.shared.stats.sessions_expired.get(), 0);
     }
-    assert_eq!(client.call(op::PING, b"").err, 0);
+    assert_eq!(client.ask(&Op::Ping).err, 0);
 }
 
 #[test]
 fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
-    const GET_EPHEMERALS: i32 = 103;
-    const GET_ALL_CHILDREN_NUMBER: i32 = 104;
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let release = running.stall();
-    let (write, path) = (set_data("/", b"x"), string("/zookeeper"));
     let xids = client.send_together(&[
-        (op::SET_DATA, &write),
-        (op::SET_DATA, &write),
-        (GET_ALL_CHILDREN_NUMBER, &path),
-        (GET_EPHEMERALS, &path),
-        (op::SET_DATA, &write),
-        (GET_ALL_CHILDREN_NUMBER, &path),
+        Op::set("/", b"x", -1),
+        Op::set("/", b"x", -1),
+        Op::CountDescendants("/zookeeper".into()),
+        Op::Ephemerals("/zookeeper".into()),
+        Op::set("/", b"x", -1),
+        Op::CountDescendants("/zookeeper".into()),
     ]);
     running.wait_outstanding(2);
     drop(release);
@@ -319,19 +307,18 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
 #[test]
 fn large_listings_wait_for_the_writes_before_them_without_the_node() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/large", b"", 0);
-    client.create("/small", b"", 0);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/large", b"");
+    client.create("/small", b"");
     for number in 0..4 {
-        client.create(&format!("/large/{number}{}", "x".repeat(10_000)), b"", 0);
+        client.create(&format!("/large/{number}{}", "x".repeat(10_000)), b"");
     }
     let release = running.stall();
-    let (write, large, small) = (set_data("/", b"x"), watch("/large"), watch("/small"));
     let xids = client.send_together(&[
-        (op::SET_DATA, &write),
-        (op::GET_CHILDREN, &small),
-        (op::GET_CHILDREN, &large),
-        (op::GET_CHILDREN, &small),
+        Op::set("/", b"x", -1),
+        Op::ChildrenAndWatch("/small".into()).without_stat(),
+        Op::ChildrenAndWatch("/large".into()).without_stat(),
+        Op::ChildrenAndWatch("/small".into()).without_stat(),
     ]);
     running.wait_outstanding(2);
     drop(release);
@@ -349,11 +336,11 @@ fn large_listings_wait_for_the_writes_before_them_without_the_node() {
 fn clients_are_served_while_another_thread_reads_a_long_list() {
     const CHILDREN: u32 = (zebu_tree::LONG_LIST + 1).next_multiple_of(100);
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/long", b"", 0);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/long", b"");
     for hundred in 0..CHILDREN / 100 {
         for number in 0..100 {
-            client.send(op::CREATE, &create(&format!("/long/{hundred}-{number}"), b"", 0));
+            client.send(&Op::create(format!("/long/{hundred}-{number}"), b""));
         }
         assert!((0..100).all(|_| client.reply().unwrap().err == 0));
     }
@@ -363,10 +350,10 @@ fn clients_are_served_while_another_thread_reads_a_long_list() {
     // arrives.
     let list = shared.long_lists.get("/long".to_owned(), generation, Millis(u64::MAX));
     let reading = list.listing.lock();
-    let mut lister = Client::new(running.address, 30_000);
-    lister.send(op::GET_CHILDREN, &watch("/long"));
+    let mut lister = Session::new(running.address, 30_000);
+    lister.send(&Op::ChildrenAndWatch("/long".into()).without_stat());
     for _ in 0..20 {
-        assert_eq!(client.call(op::SET_DATA, &set_data("/", b"x")).err, 0);
+        assert_eq!(client.ask(&Op::set("/", b"x", -1)).err, 0);
     }
     drop(reading);
     assert!(lister.reply().unwrap().body.starts_with(&CHILDREN.to_be_bytes()));
@@ -375,10 +362,10 @@ fn clients_are_served_while_another_thread_reads_a_long_list() {
 #[test]
 fn neither_words_nor_reads_wait_for_the_node() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let release = running.stall();
     // Send `dump`, which has to wait for the stalled node thread. It must not hold up the other commands.
-    let mut dump = support::connect(running.address);
+    let mut dump = connect(running.address);
     dump.write_all(b"dump").unwrap();
     until("it is being answered", || running.server.shared.conns.lock().len() == 2);
     for other in [
@@ -387,25 +374,23 @@ fn neither_words_nor_reads_wait_for_the_node() {
         let answer = word(running.address, other.as_bytes());
         assert_eq!(answer.is_empty(), other == "hash", "{other}");
     }
-    let mut body = string("/");
-    body.push(0);
-    assert_eq!(client.call(op::GET_DATA, &body).err, 0);
+    assert_eq!(client.ask(&Op::Get("/".into())).err, 0);
     drop(release);
-    assert!(support::read_all(&mut dump).starts_with("SessionTracker dump:\n"));
+    assert!(read_all(&mut dump).starts_with("SessionTracker dump:\n"));
 }
 
 #[test]
 fn a_server_stops_although_a_four_letter_word_is_waiting_for_the_node() {
     let running = start(|_| {});
     let release = running.stall();
-    let mut dump = support::connect(running.address);
+    let mut dump = connect(running.address);
     dump.write_all(b"dump").unwrap();
     until("it is being answered", || {
         running.server.shared.stats.received.get() == 1
     });
     running.server.request_stop();
     drop(release);
-    let answer = support::read_all(&mut dump);
+    let answer = read_all(&mut dump);
     assert!(answer.is_empty() || answer.starts_with("SessionTracker dump:\n"));
     running.server.stop();
 }
@@ -414,9 +399,9 @@ fn a_server_stops_although_a_four_letter_word_is_waiting_for_the_node() {
 /// write into a new log file. Creating that file fails, because the test has deleted the data directory.
 fn check_log_that_fails_at_the_end(leave_it_to_the_log_thread: bool) {
     let running = start(|config| config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1));
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let release = running.stall();
-    client.send(op::CREATE, &create("/lost", b"", 0));
+    client.send(&Op::create("/lost", b""));
     running.wait_outstanding(1);
     std::fs::remove_dir_all(running.dir.path()).unwrap();
     if leave_it_to_the_log_thread {

@@ -175,10 +175,11 @@ mod tests {
     use zebu_node::{ConnId, SessionTracker};
     use zebu_proto::client::ConnectResponse;
     use zebu_proto::{SessionId, WallMillis};
+    use zebu_testkit::client::Session;
+    use zebu_testkit::wait::until;
 
     use super::*;
     use crate::limits::Limits;
-    use crate::stalled_tests::support::{Client, until};
     use crate::{Config, Server};
 
     const TIMEOUT_MS: u64 = 4000;
@@ -262,12 +263,12 @@ mod tests {
         let (address, shared) = (server.client_address(), &server.shared);
         let frames = &shared.limits.frames;
         let idle = [(); 2].map(|()| {
-            let mut client = Client::new(address, 30_000);
+            let client = Session::new(address, 30_000);
             client
-                .socket
+                .socket()
                 .write_all(&u32::try_from(LEN).unwrap().to_be_bytes())
                 .unwrap();
-            client.socket.write_all(&[0; 20_000]).unwrap();
+            client.socket().write_all(&[0; 20_000]).unwrap();
             client
         });
         let reserved = || {
@@ -282,11 +283,11 @@ mod tests {
         for bytes in [1 << 20, 1 << 10] {
             others.extend(std::iter::from_fn(|| frames.try_reserve(bytes)));
         }
-        let mut client = Client::new(address, 30_000);
+        let mut client = Session::new(address, 30_000);
         std::thread::scope(|threads| {
             // Send from another thread, because the request may not fit in the socket buffers. The call then blocks
             // until the server reads it.
-            let creating = threads.spawn(|| client.create("/large", &[0; LEN / 2], 0));
+            let creating = threads.spawn(|| client.create("/large", &[0; LEN / 2]));
             until("the request waits", || frames.wanted() > 0);
             until("a request is closed", || {
                 !close_faulty(shared, shared.clock.mono(), &Replaced::new()).is_empty()

@@ -179,10 +179,12 @@ mod tests {
     use std::net::{Ipv4Addr, TcpStream};
     use std::num::NonZeroU32;
 
+    use zebu_testkit::certificates::Authority;
+    use zebu_testkit::socket::word;
+
     use crate::config::Listen;
     use crate::exit::ExitCode;
-    use crate::stalled_tests::support::certificates::Authority;
-    use crate::stalled_tests::{end_of, support};
+    use crate::stalled_tests::end_of;
     use crate::thread::PanicGuard;
     use crate::{Config, Server};
 
@@ -209,7 +211,7 @@ mod tests {
             // the first one already counts toward the connection limit.
             let mut second = TcpStream::connect(secure).unwrap();
             assert!(!matches!(second.read(&mut [0]), Ok(1..)), "the second is closed");
-            assert_eq!(support::word(server.client_address(), b"ruok"), "imok");
+            assert_eq!(word(server.client_address(), b"ruok"), "imok");
         }
     }
 

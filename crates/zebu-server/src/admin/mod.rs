@@ -285,9 +285,10 @@ mod tests {
     use std::net::{Shutdown, TcpStream};
     use std::time::Instant;
 
+    use zebu_testkit::certificates::Authority;
+
     use super::*;
     use crate::Server;
-    use crate::stalled_tests::support::certificates::Authority;
 
     /// A failed TLS handshake must be logged with its cause. The server records each logged error in `client_faults` to
     /// suppress duplicates, so the test checks that record instead of capturing the log.

@@ -10,6 +10,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
+use zebu_testkit::certificates::{Authority, Issued};
+use zebu_testkit::wait::until;
 use zebu_tls::{HostNames, Mismatch, PeerCertificate};
 
 use super::authentication::Unauthenticated;
@@ -18,7 +20,6 @@ use super::protection::{Protection, Unprotected};
 use crate::Config;
 use crate::captured_log::CapturedLog;
 use crate::links::transport::Transport;
-use crate::stalled_tests::support::certificates::{Authority, Issued};
 
 /// The first bytes that one server sends to another.
 const MESSAGE: &[u8] = &[0, 0, 0, 11, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -273,7 +274,7 @@ async fn server_without_a_line_is_admitted_by_the_name_of_its_address() {
     let check = |presented| own.check_name(Some(presented), Sid(9), peer, std::iter::empty(), &faults);
     let named = certificate(&authority.issue(&dns_lookup::lookup_addr(&peer.ip()).unwrap())).await;
     let stranger = certificate(&authority.issue("elsewhere")).await;
-    crate::stalled_tests::support::until("the name is known", || check(&named).is_ok());
+    crate::stalled_tests::until("the name is known", || check(&named).is_ok());
     assert!(
         check(&stranger)
             .unwrap_err()

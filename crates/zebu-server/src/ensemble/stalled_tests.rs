@@ -9,6 +9,10 @@ use std::time::Duration;
 use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{OpCode, SessionId, Sid, WallMillis, Xid};
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::socket::word;
+use zebu_testkit::wait::until;
 
 use super::stalled_disk::StalledDisk;
 use crate::events::NodeEvent;
@@ -16,8 +20,6 @@ use crate::links::events::PeerEvent;
 use crate::links::link::Link;
 use crate::links::transport::Transport;
 use crate::shared::ServerRole;
-use crate::stalled_tests::support::{self, ports::free_port};
-use crate::stalled_tests::support::{Client, create, op, until, word};
 use crate::{Config, Server};
 
 /// Tick time of [`Config::for_test`].
@@ -60,7 +62,7 @@ impl Voters {
     fn start(count: i64) -> Self {
         let mut membership = QuorumConfig::default();
         for number in 1..=count {
-            let line = format!("127.0.0.1:{}:{}", free_port(), free_port());
+            let line = format!("127.0.0.1:{}:{}", free_port().unwrap(), free_port().unwrap());
             membership.add(&format!("server.{number}"), &line).unwrap();
         }
         let (mut servers, mut disks, mut dirs) = (Vec::new(), Vec::new(), Vec::new());
@@ -111,7 +113,7 @@ impl Voters {
 fn backlog_from_a_lost_leader_is_discarded() {
     let voters = Voters::start(2);
     let follower = &voters.servers[1 - voters.leader()];
-    let mut client = Client::new(follower.client_address(), 30_000);
+    let mut client = Session::new(follower.client_address(), 30_000);
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let address = follower.client_address();
@@ -148,10 +150,10 @@ fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
     let voters = Voters::start(2);
     let leads = voters.leader();
     let (leader_of_now, follower) = (&voters.servers[leads], &voters.servers[1 - leads]);
-    let mut client = Client::new(leader_of_now.client_address(), 30_000);
+    let mut client = Session::new(leader_of_now.client_address(), 30_000);
 
     let (nap_of_follower, first_nap) = (stall(follower), stall(leader_of_now));
-    client.send(op::CREATE, &create("/last", b"", 0));
+    client.send(&Op::create("/last", b""));
     let shared = &leader_of_now.shared;
     until("the write is in the queue", || shared.limits.outstanding() == 1);
     // Queue a second pause before ending the first, so that the node thread pauses again right after handling the
@@ -169,9 +171,9 @@ fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
 
     voters.leader();
     for server in &voters.servers {
-        let mut client = Client::new(server.client_address(), 30_000);
-        assert_eq!(client.call(op::SYNC, &support::path("/")).err, 0);
-        assert_eq!(client.call(op::EXISTS, &support::watch("/last")).err, 0);
+        let mut client = Session::new(server.client_address(), 30_000);
+        assert_eq!(client.ask(&Op::Sync("/".into())).err, 0);
+        assert_eq!(client.ask(&Op::ExistsAndWatch("/last".into())).err, 0);
     }
     voters.stop();
 }
@@ -183,7 +185,7 @@ fn an_ensemble_makes_progress_while_the_leaders_disk_is_stalled() {
     let voters = Voters::start(3);
     let leads = voters.leader();
     let follower = &voters.servers[(leads + 1) % 3];
-    let mut clients = [&voters.servers[leads], follower].map(|server| Client::new(server.client_address(), 30_000));
+    let mut clients = [&voters.servers[leads], follower].map(|server| Session::new(server.client_address(), 30_000));
     let nap = voters.disks[leads].stall();
     let shared = &voters.servers[leads].shared;
     let since = shared.clock.mono();
@@ -191,7 +193,7 @@ fn an_ensemble_makes_progress_while_the_leaders_disk_is_stalled() {
     // would time out within this period.
     for number in 0.. {
         for (client, name) in clients.iter_mut().zip(["a", "b"]) {
-            client.create(&format!("/{name}{number}"), b"", 0);
+            client.create(&format!("/{name}{number}"), b"");
         }
         if shared.clock.mono().since(since) > 2 * SYNC_LIMIT_MS {
             break;
@@ -209,8 +211,8 @@ fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     let voters = Voters::start(2);
     let leader = voters.leader();
     let follower = &voters.servers[1 - leader];
-    let mut client = Client::new(voters.servers[leader].client_address(), 30_000);
-    assert_eq!(client.call(op::CREATE, &create("/both", b"", 0)).err, 0);
+    let mut client = Session::new(voters.servers[leader].client_address(), 30_000);
+    assert_eq!(client.ask(&Op::create("/both", b"")).err, 0);
     let last = voters.servers[leader].shared.replica.read().tree().last_zxid();
     until("the follower has it", || {
         follower.shared.replica.read().tree().last_zxid() == last
@@ -228,7 +230,7 @@ fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
         digest: None,
     };
     follower.shared.replica.write().tree_mut().apply(&lose, &mut ());
-    assert_eq!(client.call(op::CREATE, &create("/next", b"", 0)).err, 0);
+    assert_eq!(client.ask(&Op::create("/next", b"")).err, 0);
     until("mntr shows it", || {
         word(follower.client_address(), b"mntr").contains("zk_digest_mismatches_count\t1\n")
     });

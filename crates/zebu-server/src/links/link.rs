@@ -574,9 +574,9 @@ impl Link {
 pub(crate) mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::{TcpListener, TcpStream};
+    use zebu_testkit::client::Session;
 
     use super::*;
-    use crate::stalled_tests::support::Client;
     use crate::{Config, Server};
 
     impl Link {
@@ -709,9 +709,9 @@ pub(crate) mod tests {
         const NODES: usize = 20;
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let mut client = Client::new(server.client_address(), 30_000);
+        let mut client = Session::new(server.client_address(), 30_000);
         for number in 0..NODES {
-            client.create(&format!("/{number}"), &[7; PIECE_BYTES], 0);
+            client.create(&format!("/{number}"), &[7; PIECE_BYTES]);
         }
         let turns = Arc::new(AtomicUsize::new(0));
         let of_other = turns.clone();

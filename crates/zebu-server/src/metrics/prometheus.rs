@@ -7,11 +7,11 @@
 //! Source: `PrometheusMetricsProvider`, releases 3.9 and 3.10.
 
 use super::page::{Page, Wanted};
-use super::process::Process;
 use super::table::rows;
 use super::view::View;
 use super::{beans, process};
 use crate::config::MetricNames;
+use crate::procfs::Process;
 use crate::shared::Shared;
 
 /// Metrics that appear in `mntr` but not on the Prometheus page, because Prometheus expects times in seconds. The page

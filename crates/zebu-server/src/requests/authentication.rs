@@ -204,10 +204,11 @@ impl Turn<'_> {
 
 #[cfg(test)]
 mod tests {
-    use crate::stalled_tests::support::{Client, buffer, word};
+    use zebu_testkit::client::{Op, Session};
+    use zebu_testkit::socket::word;
+
     use crate::{Config, Server};
 
-    const SASL: i32 = 102;
     const JAAS: &str = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_bob="secret"; };"#;
 
     #[test]
@@ -219,9 +220,9 @@ mod tests {
         config.sasl.jaas_file = Some(file);
         config.auth.allow_sasl_failed_clients = true;
         let server = Server::start(config).unwrap();
-        let mut client = Client::new(server.client_address(), 30_000);
+        let mut client = Session::new(server.client_address(), 30_000);
         for (token, count) in [("", 0), ("no response", 1), ("too late", 1)] {
-            assert_eq!(client.call(SASL, &buffer(token.as_bytes())).err, 0);
+            assert_eq!(client.ask(&Op::Sasl(Some(token.as_bytes().to_vec()))).err, 0);
             let values = word(server.client_address(), b"mntr");
             assert!(
                 values.contains(&format!("zk_auth_failed_count\t{count}\n")),

@@ -148,10 +148,11 @@ pub(crate) fn op_name(op: i32) -> &'static str {
 
 #[cfg(test)]
 mod tests {
-    use crate::stalled_tests::support::{Client, buffer, op, string, until, word};
-    use crate::{Config, Server};
+    use zebu_testkit::client::{Op, Session};
+    use zebu_testkit::socket::word;
+    use zebu_testkit::wait::until;
 
-    const AUTH: i32 = 100;
+    use crate::{Config, Server};
 
     /// `cons` must print every field even for a session that has sent no requests yet, because parsers such as
     /// go-zookeeper's `FLWCons` require them all.
@@ -161,19 +162,19 @@ mod tests {
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let address = server.client_address();
         until("the server's clock is not 0", || server.shared.clock.mono().0 > 0);
-        let client = Client::new(address, 30_000);
+        let client = Session::new(address, 30_000);
         let line = word(address, b"cons");
         assert!(line.contains(",lop=SESS,"), "{line}");
         assert!(line.contains(",lcxid=0x0,lzxid=0x1,lresp="), "{line}");
         assert!(!line.contains(",lresp=0,"), "{line}");
-        let mut client = client.renew(address).unwrap();
+        let mut client = client.resume(address).unwrap();
         until("only the new connection is listed", || {
             let lines = word(address, b"cons");
             lines.matches(",sid=").count() == 1 && lines.contains(",lop=NA,")
         });
         let line = word(address, b"cons");
         assert!(line.contains(",lcxid=0x0,lzxid=0x0,lresp=0,"), "{line}");
-        client.call(op::PING, b"");
+        client.ask(&Op::Ping);
         let line = word(address, b"cons");
         assert!(line.contains(",lop=PING,"), "{line}");
         assert!(line.contains(",lcxid=0x"), "{line}");
@@ -185,13 +186,12 @@ mod tests {
     fn authentication_is_counted_like_other_requests() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let mut client = Client::new(server.client_address(), 30_000);
+        let mut client = Session::new(server.client_address(), 30_000);
         // Wait for the counter, because the handshake reply can arrive before the node thread has counted it.
         until("the handshake is counted", || server.shared.stats.sent.get() == 1);
-        let packet = |scheme| [&[0; 4][..], &string(scheme), &buffer(b"me:secret")].concat();
         let conn = server.shared.conns.lock().values().next().unwrap().clone();
         for (scheme, code, count) in [("digest", 0, 2), ("unknown", -115, 3)] {
-            assert_eq!(client.call(AUTH, &packet(scheme)).err, code);
+            assert_eq!(client.ask(&Op::auth(scheme, "me:secret")).err, code);
             let (stats, all) = (conn.outbox.peek().stats, &server.shared.stats);
             assert_eq!((stats.received, stats.sent), (count, count), "{scheme}");
             assert_eq!((all.received.get(), all.sent.get()), (count, count), "{scheme}");

@@ -218,12 +218,13 @@ fn wall(mono: Millis, now: Now) -> WallMillis {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use zebu_testkit::certificates::Authority;
+    use zebu_testkit::socket::connect;
+    use zebu_testkit::wait::until;
     use zebu_tls::{TlsContext, TlsSettings, Use};
 
     use super::*;
     use crate::config::Listen;
-    use crate::stalled_tests::support::certificates::Authority;
-    use crate::stalled_tests::support::{connect, until};
     use crate::{Config, Server};
 
     #[test]

@@ -1,10 +1,11 @@
 //! Tests which value takes effect when a key is set in `zoo.cfg`, in the environment and on the command line. Also
 //! tests the notices about unknown names.
 
+use std::path::Path;
+
 use super::super::sections::limit32;
 use super::super::*;
 use super::{load_lines, load_with};
-use std::path::Path;
 
 const TEXT: &str = "clientPort=2181\ndataDir=/d\n";
 

@@ -5,10 +5,12 @@ use std::num::NonZeroU32;
 use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{OpCode, SessionId, Sid, WallMillis, Xid};
+use zebu_testkit::client::{Handshake, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::socket::word;
+use zebu_testkit::wait::until;
 
 use super::*;
-use crate::stalled_tests::support::ports::free_port;
-use crate::stalled_tests::support::{Client, Handshake, until, word};
 use crate::{Config, Server};
 
 fn found(server: &Server, name: &str) -> Option<Condition> {
@@ -28,7 +30,13 @@ fn assert_shown(server: &Server, name: &str, severity: Severity) {
 
 /// Returns the configurations of two voters.
 fn voters(dir: &std::path::Path) -> [Config; 2] {
-    let lines = [1, 2].map(|sid| format!("server.{sid}=127.0.0.1:{}:{}", free_port(), free_port()));
+    let lines = [1, 2].map(|sid| {
+        format!(
+            "server.{sid}=127.0.0.1:{}:{}",
+            free_port().unwrap(),
+            free_port().unwrap()
+        )
+    });
     [1, 2].map(|sid| {
         let mut config = Config::for_test(&dir.join(sid.to_string()));
         config.server_id = Some(Sid(sid));
@@ -50,8 +58,8 @@ fn member_is_not_ready_as_long_as_its_tree_differs() {
         .iter()
         .find(|server| server.shared.role() == ServerRole::Follower)
         .unwrap();
-    let mut client = Client::new(follower.client_address(), 30_000);
-    client.create("/lost", b"", 0);
+    let mut client = Session::new(follower.client_address(), 30_000);
+    client.create("/lost", b"");
     assert_eq!(found(follower, "tree_differs"), None);
     let mut replica = follower.shared.replica.write();
     let header = TxnHeader {
@@ -71,7 +79,7 @@ fn member_is_not_ready_as_long_as_its_tree_differs() {
         &mut (),
     );
     drop(replica);
-    client.create("/next", b"", 0);
+    client.create("/next", b"");
     assert_shown(follower, "tree_differs", Severity::NotReady);
     // Resetting the counters must not hide the damage.
     assert_eq!(word(follower.client_address(), b"srst"), "Server stats reset.\n");
@@ -104,7 +112,7 @@ fn clients_that_have_seen_a_higher_zxid_are_reported() {
         ..Handshake::new(30_000)
     };
     until("the refusals have lasted", || {
-        assert!(Client::shake_hands(server.client_address(), &handshake).is_none());
+        assert!(Session::shake_hands(server.client_address(), &handshake).is_none());
         found(&server, "clients_ahead").is_some()
     });
     assert_shown(&server, "clients_ahead", Severity::Warning);
