@@ -49,7 +49,7 @@ impl Acceptor {
         loop {
             let event = tokio::select! {
                 accepted = listener.accept() => Ok(accepted),
-                wanted = self.shared.new_client_port.wait(), if self.moves => Err(wanted),
+                wanted = self.shared.clients.new_port.wait(), if self.moves => Err(wanted),
                 _ = end.wait_for(Option::is_some) => return,
             };
             let accepted = match event {
@@ -111,7 +111,7 @@ impl Acceptor {
     ///
     /// Source: `NIOServerCnxnFactory.reconfigure`.
     async fn move_port(&self, old: tokio::net::TcpListener, mut wanted: Listen) -> tokio::net::TcpListener {
-        self.shared.open_client_ports.lock()[0] = None;
+        self.shared.clients.open_ports.lock()[0] = None;
         let mut old = Some(old);
         let mut is_logged = false;
         loop {
@@ -119,7 +119,7 @@ impl Acceptor {
                 .and_then(|listener| Ok(tokio::net::TcpListener::from_std(listener)?));
             match bound {
                 Ok(listener) => {
-                    self.shared.open_client_ports.lock()[0] = listener.local_addr().ok();
+                    self.shared.clients.open_ports.lock()[0] = listener.local_addr().ok();
                     tracing::info!(port = wanted.port, "the client port has moved");
                     return listener;
                 }
@@ -134,7 +134,7 @@ impl Acceptor {
             }
             tokio::select! {
                 () = tokio::time::sleep(CLIENT_PORT_AGAIN) => {}
-                newer = self.shared.new_client_port.wait() => (wanted, is_logged) = (newer, false),
+                newer = self.shared.clients.new_port.wait() => (wanted, is_logged) = (newer, false),
             }
         }
     }

@@ -94,7 +94,7 @@ impl Driver for Alone {
             // dead clients' sessions alive forever. However, leave out any time during which the connection threads
             // were stalled too, because not even a live client could have reached the server then.
             let waited_ms = std::mem::take(&mut host.disk_wait_ms);
-            node.clients_were_served(host.shared.heartbeat.served_ms(now, waited_ms));
+            node.clients_were_served(host.shared.clients.heartbeat.served_ms(now, waited_ms));
             self.next_expiry = node.expire(host);
         }
         node.commit_alone(host)?;

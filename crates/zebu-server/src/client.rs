@@ -97,14 +97,14 @@ impl Client {
         } = accepted;
         let socket = prepare(socket, shared.config.client_tcp_keep_alive).ok()?;
         let (read_half, write_half) = socket.into_split();
-        let id = ConnId(shared.next_conn.fetch_add(1, Ordering::Relaxed));
-        let large = shared.limits.large.share();
+        let id = ConnId(shared.clients.next_conn.fetch_add(1, Ordering::Relaxed));
+        let large = shared.clients.limits.large.share();
         let secured = secured.map(|secured| *secured);
         let is_on_secure_port = shared.is_secure_port(write_half.local_addr().ok());
         let mut conn = Conn::new(id, peer, shared.clock.mono(), write_half, secured, large);
         conn.is_on_secure_port = is_on_secure_port;
         let conn = Arc::new(conn);
-        shared.conns.lock().insert(id, conn.clone());
+        shared.clients.conns.lock().insert(id, conn.clone());
         Some(Self {
             incoming: Incoming::new(shared.clone(), ConnHandle(conn.clone())),
             shared: shared.clone(),
@@ -209,7 +209,7 @@ impl Client {
             () = conn.wake.notified() => None,
             flow = read_with_room(read_half, conn, incoming), if wants_bytes => Some(flow),
             () = conn.outbox.writable(), if is_blocked => None,
-            () = shared.limits.below_hard_bound(), if waits_for_others => None,
+            () = shared.clients.limits.below_hard_bound(), if waits_for_others => None,
             () = tokio::time::sleep(ROOM_INTERVAL), if waits_for_room => None,
         }
     }
@@ -219,7 +219,7 @@ impl Client {
         let Some(place) = self.place.take() else { return };
         let id = self.conn.id;
         self.incoming.end();
-        self.shared.conns.lock().remove(&id);
+        self.shared.clients.conns.lock().remove(&id);
         self.shared.queue.push(NodeEvent::Disconnected(id));
         drop(place);
     }
@@ -233,7 +233,7 @@ impl Client {
     /// Writes pending output. Returns `true` if writing stopped early, either because the socket's send buffer is full
     /// or to let other connections run.
     fn write(&self) -> bool {
-        let flushed = self.conn.outbox.flush(&self.shared.limits);
+        let flushed = self.conn.outbox.flush(&self.shared.clients.limits);
         if flushed == Flushed::Broken {
             self.conn.output_failed();
         }
@@ -277,7 +277,7 @@ impl Client {
     async fn read_rest(&mut self, mut flow: Flow) {
         let handling = async {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
-                self.conn.outbox.give_up(&self.shared.limits);
+                self.conn.outbox.give_up(&self.shared.clients.limits);
                 match flow {
                     Flow::Read => flow = read_with_room(&mut self.read_half, &self.conn, &mut self.incoming).await,
                     Flow::Wait => {
@@ -343,7 +343,7 @@ impl Incoming {
     /// Returns whether a paused connection can resume processing requests. It can if the client has read enough of its
     /// pending replies, or if the connection paused only to let other connections run.
     fn may_continue(&self) -> bool {
-        self.conn.is_choked.load(Ordering::Acquire) && self.shared.limits.may_answer(self.conn.outbox.len())
+        self.conn.is_choked.load(Ordering::Acquire) && self.shared.clients.limits.may_answer(self.conn.outbox.len())
     }
 
     /// Handles bytes from the socket.
@@ -374,13 +374,13 @@ impl Incoming {
     /// Updates the server's count of buffered request bytes, and reserves memory if a large request is arriving. `used`
     /// is the number of bytes that have just been processed.
     fn settle(&mut self, used: usize, flow: Flow) -> Flow {
-        self.shared.limits.partial(self.reported_kept, self.kept.len());
+        self.shared.clients.limits.partial(self.reported_kept, self.kept.len());
         self.reported_kept = self.kept.len();
         if used > 0 {
             self.room = None;
         }
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
-            let (frames, bytes) = (&self.shared.limits.frames, frame_bytes(&self.kept));
+            let (frames, bytes) = (&self.shared.clients.limits.frames, frame_bytes(&self.kept));
             let room = match frames.try_reserve(bytes) {
                 Some(reserved) => Room::Reserved(reserved),
                 None => Room::Awaited(frames.reserve(bytes)),
@@ -431,7 +431,7 @@ impl Incoming {
     /// Returns the maximum size of the next socket read, in bytes. While the server is short of memory, a connection
     /// may buffer only as many bytes as it has reserved, or about `PARTIAL_BYTES_MIN` if it has no reservation.
     fn read_bytes_max(&self) -> usize {
-        if !self.shared.limits.is_crowded() {
+        if !self.shared.clients.limits.is_crowded() {
             return READ_BYTES;
         }
         let end = self.reserved_bytes().unwrap_or(PARTIAL_BYTES_MIN);
@@ -440,8 +440,8 @@ impl Incoming {
 
     /// Discards the unsent output of a closed connection, and stops counting the connection toward the memory limits.
     fn end(&mut self) {
-        self.conn.outbox.give_up(&self.shared.limits);
-        self.shared.limits.partial(self.reported_kept, 0);
+        self.conn.outbox.give_up(&self.shared.clients.limits);
+        self.shared.clients.limits.partial(self.reported_kept, 0);
         self.reported_kept = 0;
         self.room = None;
     }
@@ -564,7 +564,7 @@ mod tests {
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let _client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
-        let conn = shared.conns.lock().values().next().unwrap().clone();
+        let conn = shared.clients.conns.lock().values().next().unwrap().clone();
         let mut incoming = Incoming::new(shared.clone(), ConnHandle(conn.clone()));
         incoming.is_new = false;
         let request = Op::ExistsAndWatch("/".into()).frame(1);
@@ -582,7 +582,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let client = Session::new(server.client_address(), 30_000);
-        let conn = server.shared.conns.lock().values().next().unwrap().clone();
+        let conn = server.shared.clients.conns.lock().values().next().unwrap().clone();
         conn.close(Close::Now);
         assert_eq!(client.socket().read(&mut [0]).unwrap(), 0);
         until("the socket is closed in both directions", || {
@@ -600,12 +600,12 @@ mod tests {
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
-        until("the session", || shared.sessions.load(Ordering::Relaxed) == 1);
-        let conn = shared.conns.lock().values().next().unwrap().clone();
+        until("the session", || shared.clients.sessions.load(Ordering::Relaxed) == 1);
+        let conn = shared.clients.conns.lock().values().next().unwrap().clone();
         conn.output_failed();
         client.send(&Op::Close);
         until("the end of the session", || {
-            shared.sessions.load(Ordering::Relaxed) == 0
+            shared.clients.sessions.load(Ordering::Relaxed) == 0
         });
         server.stop();
     }
@@ -620,7 +620,7 @@ mod tests {
         let server = Server::start(config).unwrap();
         let _client = Session::new(server.client_address(), 30_000);
         let shared = &server.shared;
-        let conn = shared.conns.lock().values().next().unwrap().clone();
+        let conn = shared.clients.conns.lock().values().next().unwrap().clone();
         let mut incoming = Incoming::new(shared.clone(), ConnHandle(conn.clone()));
         incoming.is_new = false;
         let ping = [0, 0, 0, 8, 255, 255, 255, 254, 0, 0, 0, 11];

@@ -103,10 +103,10 @@ pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> 
 /// Returns the identities from the visitor's certificate on the client port that grants the most.
 async fn try_client_ports(shared: &Shared, visitor: &Visitor<'_>) -> Result<Vec<Id>, Closed> {
     let is_reached = |port: SocketAddr| visitor.is_here || !port.ip().to_canonical().is_loopback();
-    let ports = *shared.open_client_ports.lock();
+    let ports = *shared.clients.open_ports.lock();
     let [reaches_plain, reaches_secure] = ports.map(|port| port.is_some_and(is_reached));
     let reaches_tls = reaches_secure || reaches_plain && shared.config.client_tls.port_unification;
-    let over_tls = match shared.client_tls.as_deref().filter(|_| reaches_tls) {
+    let over_tls = match shared.clients.tls.as_deref().filter(|_| reaches_tls) {
         None => Err(Closed::NoPort),
         Some(_) if !visitor.uses_tls => Err(Closed::PlainText),
         Some(tls) => verify_and_admit(&shared.config, tls, visitor.certificate, visitor.address)
@@ -138,7 +138,8 @@ pub(crate) async fn identify_operator(
     let config = &shared.config;
     let clients = &config.client_tls.settings;
     match shared
-        .client_tls
+        .clients
+        .tls
         .as_deref()
         .filter(|_| clients.client_auth != ClientAuth::None)
     {

@@ -144,7 +144,7 @@ impl Port {
 
     async fn secure(&self, socket: TcpStream, peer: SocketAddr) -> Ready {
         let Some(handshake) = self.begin_handshake() else {
-            self.shared.client_faults.refused(
+            self.shared.clients.faults.refused(
                 peer,
                 "too many TLS handshakes are in progress (netty.server.outstandingHandshake.limit)",
             );
@@ -213,7 +213,7 @@ impl Port {
     fn refuse(&self, peer: SocketAddr, cause: &str) {
         self.shared.stats.connections.handshakes_failed.add(1);
         self.shared.stats.requests.auth_failed.add(1);
-        self.shared.client_faults.refused(peer, cause);
+        self.shared.clients.faults.refused(peer, cause);
     }
 }
 

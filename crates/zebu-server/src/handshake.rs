@@ -32,10 +32,10 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         };
     }
     let len = match usize::try_from(i32::from_be_bytes(*first)) {
-        Ok(len) if len <= CONNECT_BYTES_MAX.min(shared.frame_bytes_max) => len,
+        Ok(len) if len <= CONNECT_BYTES_MAX.min(shared.clients.frame_bytes_max) => len,
         _ if looks_like_tls(bytes) != Some(false) => {
             let fault = "the client uses TLS, but this port accepts plain text only";
-            shared.client_faults.refused(conn.peer, fault);
+            shared.clients.faults.refused(conn.peer, fault);
             return (0, Flow::Closed);
         }
         _ => {
@@ -94,7 +94,7 @@ fn report_if_ahead(shared: &Shared, conn: &ConnHandle, seen: Zxid) {
     ahead.refused(seen, now, own);
     let is_locked_out = !shared.config.is_distributed() || ahead.lasting(own, now).is_some();
     let fault = if is_locked_out { "locked out" } else { "ahead" };
-    if !shared.client_faults.remember(peer.ip(), fault, Instant::now()) {
+    if !shared.clients.faults.remember(peer.ip(), fault, Instant::now()) {
         tracing::debug!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
     } else if is_locked_out {
         tracing::warn!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
@@ -109,7 +109,7 @@ fn admit(shared: &Shared, conn: &ConnHandle, wanted: Wanted) -> bool {
     let stats = &shared.stats;
     stats.received.add(1);
     let now = shared.clock.mono();
-    let Some(deficit) = shared.connection_throttle.admit(wanted, now) else {
+    let Some(deficit) = shared.clients.connection_throttle.admit(wanted, now) else {
         stats.connections.rejected.add(1);
         tracing::debug!(peer = %conn.peer, "connection closed: too many new connections per second (connection_throttle_tokens)");
         return false;

@@ -48,6 +48,7 @@ impl ServerHost {
     pub(crate) fn new(shared: Arc<Shared>, log: Log, snapshots: Snapshots) -> Self {
         warn_of_odd_nodes(shared.replica.read().tree());
         shared
+            .storage
             .disk_room
             .set_tree_bytes(snapshots::tree_bytes(shared.replica.read().tree()));
         Self {
@@ -74,8 +75,8 @@ impl ServerHost {
     /// Begins a snapshot if one is due or requested. Call this only if `Driver::may_snapshot` returns `true`.
     pub(crate) fn take_snapshot(&mut self) {
         let (count, log_bytes) = (self.applied_count, self.log.bytes());
-        let request = self.shared.snapshot_requests.take();
-        let disks = self.shared.disk_room.state();
+        let request = self.shared.storage.snapshot_requests.take();
+        let disks = self.shared.storage.disk_room.state();
         let is_due = || {
             self.snapshots.is_due(count, log_bytes, &disks) || self.wants_renewal() && self.snapshots.has_news(count)
         };
@@ -97,13 +98,13 @@ impl ServerHost {
     }
 
     fn wants_renewal(&self) -> bool {
-        self.snapshots.is_idle() && self.shared.disk_room.wants_renewal()
+        self.snapshots.is_idle() && self.shared.storage.disk_room.wants_renewal()
     }
 
     /// Counts and logs cases where this server's tree differs from the leader's at the same transaction.
     fn report_divergences(&mut self, progress: &Progress) {
         let (divergences, last) = progress.divergences;
-        let counted = &self.shared.leader_stats.divergences;
+        let counted = &self.shared.ensemble.leader_stats.divergences;
         if counted.load(Ordering::Relaxed) == divergences {
             return;
         }
@@ -157,7 +158,7 @@ impl Host for ServerHost {
         let tree_bytes = snapshots::tree_bytes(replica.tree());
         let in_memory = (replica.tree().memory_bytes(), watches.memory_bytes());
         drop((watches, replica));
-        self.shared.disk_room.set_tree_bytes(tree_bytes);
+        self.shared.storage.disk_room.set_tree_bytes(tree_bytes);
         self.shared.memory.update(|used| (used.tree, used.watches) = in_memory);
         result
     }
@@ -172,7 +173,7 @@ impl Host for ServerHost {
             return Err(Stopped);
         }
         self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
-        let (disks, bytes) = (&self.shared.disk_room, batch.disk_bytes());
+        let (disks, bytes) = (&self.shared.storage.disk_room, batch.disk_bytes());
         disks.promise_to_log(bytes);
         if self.log_is_elsewhere || !self.shared.queue.is_empty() || !disks.takes_batch(bytes) {
             self.log.hand_over(batch);
@@ -202,7 +203,7 @@ impl Host for ServerHost {
         Room {
             lacks_memory: self.shared.memory.is_short(),
             wants_txn: !self.snapshots.has_news(self.applied_count) && self.wants_renewal(),
-            ..self.shared.disk_room.room()
+            ..self.shared.storage.disk_room.room()
         }
     }
 
@@ -222,7 +223,7 @@ impl Host for ServerHost {
     }
 
     fn abandoned(&mut self, abandoned: Abandoned) {
-        self.shared.limits.finish(abandoned.requests, abandoned.bytes);
+        self.shared.clients.limits.finish(abandoned.requests, abandoned.bytes);
         if abandoned.requests > 0 {
             self.shared.stats.requests.abandoned.add(abandoned.requests as u64);
         }

@@ -92,7 +92,7 @@ impl Log {
 
     /// Returns the total size of all transactions flushed so far, in bytes. This never waits for the disk.
     pub(crate) fn bytes(&self) -> u64 {
-        self.shared.log_bytes.load(Ordering::Relaxed)
+        self.shared.storage.log_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns whether the log thread has exited, and so will report no further batch as durable.
@@ -123,7 +123,7 @@ fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<Lo
 /// stops meanwhile. Dropping the batch is then as safe as a crash: this server has acknowledged none of it.
 fn wait_for_room(shared: &Shared, batch: &LogBatch) -> bool {
     let mut waiting = None;
-    while !shared.disk_room.takes_batch(batch.disk_bytes()) {
+    while !shared.storage.disk_room.takes_batch(batch.disk_bytes()) {
         if shared.is_stopping() {
             return false;
         }
@@ -153,8 +153,11 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
     let elapsed = ended - started;
     match written {
         Ok(()) => {
-            shared.log_bytes.fetch_add(batch.byte_len() as u64, Ordering::Relaxed);
-            shared.disk_room.logged(batch.disk_bytes());
+            shared
+                .storage
+                .log_bytes
+                .fetch_add(batch.byte_len() as u64, Ordering::Relaxed);
+            shared.storage.disk_room.logged(batch.disk_bytes());
             sizes.report(writes);
             log.flush_us
                 .add(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX), 1);
@@ -217,7 +220,7 @@ mod tests {
         let client = Session::new(server.client_address(), 30_000);
         // Create a log writer that expects zxids above 1000. The batch below has a lower zxid, which makes the log
         // thread panic.
-        let writer = server.shared.store.log_writer(Zxid(1000));
+        let writer = server.shared.storage.store.log_writer(Zxid(1000));
         let mut log = Log::start(&server.shared, writer).unwrap();
         log.hand_over(batch(&server.shared));
         assert_eq!(end_of(server).unwrap_err().code, ExitCode::UnexpectedError);

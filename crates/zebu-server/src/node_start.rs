@@ -36,7 +36,7 @@ pub(crate) fn prepare_disk(shared: &Shared, needs_snapshot: bool) -> Result<(), 
 /// If a thread cannot be started.
 pub(crate) fn start_writers(shared: &Arc<Shared>) -> io::Result<ServerHost> {
     let last = shared.replica.read().tree().last_zxid();
-    let log = Log::start(shared, shared.store.log_writer(last))?;
+    let log = Log::start(shared, shared.storage.store.log_writer(last))?;
     let snapshots = Snapshots::start(shared)?;
     Ok(ServerHost::new(shared.clone(), log, snapshots))
 }

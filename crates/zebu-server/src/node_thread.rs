@@ -215,8 +215,8 @@ fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEv
     }
     let node = driver.node();
     let store = |counter: &std::sync::atomic::AtomicU64, count: usize| counter.store(count as u64, Ordering::Relaxed);
-    store(&shared.sessions, node.sessions().len());
-    store(&shared.local_sessions, node.local_sessions().len());
+    store(&shared.clients.sessions, node.sessions().len());
+    store(&shared.clients.local_sessions, node.local_sessions().len());
     let worked = started.elapsed().saturating_sub(driver.host().take_disk_time());
     let micros = u64::try_from(worked.as_micros()).unwrap_or(u64::MAX);
     shared.stats.node.step_us.add(micros, 1);

@@ -86,7 +86,7 @@ impl Outputs<ConnHandle> for Replies {
             return;
         }
         let before = queue.rope.len();
-        let limits = &self.shared.limits;
+        let limits = &self.shared.clients.limits;
         let pushed = conn.outbox.push(&mut queue, limits, encode);
         let after = queue.rope.len();
         let is_hopeless = after > before && limits.is_hopeless(pushed);
@@ -101,7 +101,7 @@ impl Outputs<ConnHandle> for Replies {
         if is_hopeless {
             self.hopeless.push(conn.peer);
             conn.close(Close::Now);
-            conn.outbox.give_up(&self.shared.limits);
+            conn.outbox.give_up(&self.shared.clients.limits);
         }
     }
 
@@ -341,7 +341,7 @@ impl Replies {
             audit.flush();
         }
         if self.answers > 0 {
-            self.shared.limits.finish(self.answers, self.answered_bytes);
+            self.shared.clients.limits.finish(self.answers, self.answered_bytes);
             self.answers = 0;
             self.answered_bytes = 0;
             let stats = &self.shared.stats;
@@ -374,7 +374,7 @@ impl Replies {
             };
             let Some(conn) = next else { return };
             conn.outbox.peek().is_noted = false;
-            let flushed = conn.outbox.flush_from_node(&self.shared.limits);
+            let flushed = conn.outbox.flush_from_node(&self.shared.clients.limits);
             if flushed == Flushed::Broken {
                 conn.output_failed();
             }

@@ -63,14 +63,14 @@ pub(crate) fn log_server(shared: &Shared) {
         .replica
         .try_read_for(LOCK_TIMEOUT)
         .map(|replica| replica.tree().last_zxid());
-    let connections = shared.conns.try_lock_for(LOCK_TIMEOUT).map(|conns| conns.len());
+    let connections = shared.clients.conns.try_lock_for(LOCK_TIMEOUT).map(|conns| conns.len());
     let role = shared.role();
     tracing::info!(
         %role,
         role_for_ms = shared.role_for_ms(),
         last_zxid = %or_held(last_zxid),
-        sessions = shared.sessions.load(Ordering::Relaxed),
-        local_sessions = shared.local_sessions.load(Ordering::Relaxed),
+        sessions = shared.clients.sessions.load(Ordering::Relaxed),
+        local_sessions = shared.clients.local_sessions.load(Ordering::Relaxed),
         connections = %or_held(connections),
         is_stopping = shared.is_stopping(),
         "state of this server"
@@ -78,7 +78,7 @@ pub(crate) fn log_server(shared: &Shared) {
     if shared.config.is_distributed() {
         log_ensemble(shared, role);
     }
-    let held = shared.limits.held();
+    let held = shared.clients.limits.held();
     tracing::info!(
         events_for_the_node = %or_held(shared.queue.waiting(LOCK_TIMEOUT)),
         requests = held.requests,
@@ -89,6 +89,7 @@ pub(crate) fn log_server(shared: &Shared) {
         "queues"
     );
     let log = shared
+        .storage
         .log_position
         .try_lock_for(LOCK_TIMEOUT)
         .map(|position| position.clone());
@@ -100,29 +101,31 @@ pub(crate) fn log_server(shared: &Shared) {
     tracing::info!(
         file,
         offset,
-        bytes_since_start = shared.log_bytes.load(Ordering::Relaxed),
+        bytes_since_start = shared.storage.log_bytes.load(Ordering::Relaxed),
         "durable end of the transaction log"
     );
     tracing::info!(
         tree = lock_state(&shared.replica),
         watches = mutex_state(&shared.watches.0),
-        connections = mutex_state(&shared.conns),
+        connections = mutex_state(&shared.clients.conns),
         "locks"
     );
 }
 
 fn log_ensemble(shared: &Shared, role: ServerRole) {
-    let stats = &shared.leader_stats;
+    let stats = &shared.ensemble.leader_stats;
     let count = |count: &std::sync::atomic::AtomicU64| count.load(Ordering::Relaxed);
     let leader =
         matches!(role, ServerRole::Follower | ServerRole::Observer).then(|| stats.master.load(Ordering::Relaxed));
     let is_leader = role == ServerRole::Leader;
     let own = shared.config.server_id.unwrap_or_default();
     let reached = shared
+        .ensemble
         .reachable
         .try_lock_for(LOCK_TIMEOUT)
         .map(|reached| reached.clone());
     let members = shared
+        .ensemble
         .membership
         .try_read_for(LOCK_TIMEOUT)
         .map(|members| members.config.clone());
@@ -193,7 +196,11 @@ mod tests {
         })));
         has_stalled.recv().unwrap();
         let shared = &server.shared;
-        let held = (shared.replica.write(), shared.conns.lock(), shared.watches.0.lock());
+        let held = (
+            shared.replica.write(),
+            shared.clients.conns.lock(),
+            shared.watches.0.lock(),
+        );
         let text = report(&server);
         drop(held);
         drop(release);

@@ -130,7 +130,10 @@ impl Requests {
         bytes: &[u8],
     ) -> Handled {
         self.waits_for_others = false;
-        if self.waits_for_room.is_some_and(|bytes| !shared.limits.may_keep(bytes)) {
+        if self
+            .waits_for_room
+            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes))
+        {
             return (0, Flow::Wait);
         }
         self.waits_for_room = None;
@@ -187,7 +190,7 @@ impl Turn<'_> {
     /// Checks whether the connection must pause, either because too many requests are in flight or because its client
     /// is not reading replies. Returns `None` if it may continue handling requests.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
-        let limits = &self.shared.limits;
+        let limits = &self.shared.clients.limits;
         let outstanding = || self.conn.in_flight.load(Ordering::Acquire) + self.submitted.len();
         if !limits.may_answer(self.conn.outbox.len()) {
             self.submit();
@@ -198,7 +201,10 @@ impl Turn<'_> {
         if !is_throttled && limits.may_submit(outstanding()) {
             return None;
         }
-        let has_request = matches!(RequestFrame::first(bytes, self.shared.frame_bytes_max), Ok(Some(_)));
+        let has_request = matches!(
+            RequestFrame::first(bytes, self.shared.clients.frame_bytes_max),
+            Ok(Some(_))
+        );
         if is_throttled && !has_request && limits.may_gather() {
             // Keep reading until one complete request has arrived, even though the connection is throttled. Otherwise,
             // the timeout for throttled requests would never start, because it applies only to complete requests.
@@ -227,13 +233,13 @@ impl Turn<'_> {
     /// requests for the node thread are batched together. Other requests, such as authentication, are handled one per
     /// call.
     fn run(&mut self, bytes: &[u8]) -> Handled {
-        let frame = match RequestFrame::first(bytes, self.shared.frame_bytes_max) {
+        let frame = match RequestFrame::first(bytes, self.shared.clients.frame_bytes_max) {
             Ok(Some(frame)) if self.admit_size(frame.bytes()) => frame,
             Ok(Some(_)) => return (0, Flow::Closed),
             Ok(None) if self.admit_size(announced_bytes(bytes)) => return (0, Flow::Read),
             Ok(None) => return (0, Flow::Closed),
             Err(len) => {
-                tracing::warn!(peer = %self.conn.peer, session = %self.session, len, limit = self.shared.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
+                tracing::warn!(peer = %self.conn.peer, session = %self.session, len, limit = self.shared.clients.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
                 self.submit();
                 return (0, Flow::Closed);
             }
@@ -316,7 +322,9 @@ impl Turn<'_> {
 
     /// Returns the complete request at the start of `bytes`, if there is one.
     fn next<'b>(&self, bytes: &'b [u8]) -> Option<RequestFrame<'b>> {
-        RequestFrame::first(bytes, self.shared.frame_bytes_max).ok().flatten()
+        RequestFrame::first(bytes, self.shared.clients.frame_bytes_max)
+            .ok()
+            .flatten()
     }
 
     /// Answers consecutive read requests on the connection's own thread, directly from the tree. `bytes` holds the
@@ -337,7 +345,7 @@ impl Turn<'_> {
             session: self.session,
             ids: &self.ids,
         };
-        let limits = &self.shared.limits;
+        let limits = &self.shared.clients.limits;
         let mut used = 0;
         let mut copied_total = 0;
         let mut tally = Tally::new(&self.shared.stats);
@@ -370,7 +378,7 @@ impl Turn<'_> {
                 None => replica.read(watches, &reader, xid, op, body, &mut queue.rope),
                 Some(path) => {
                     let generation = self.shared.replica.tree_generation();
-                    let list = self.shared.long_lists.get(path, generation, self.now);
+                    let list = self.shared.clients.long_lists.get(path, generation, self.now);
                     // If another thread is reading the same child list, do not block. Retry later, and serve this
                     // thread's other connections in the meantime.
                     let is_answered = list.listing.try_lock().is_some_and(|mut listing| {
@@ -456,8 +464,8 @@ impl Turn<'_> {
         // Preallocate the batch, assuming that the remaining requests are the same size as the first. Pipelined
         // requests usually have similar sizes, so the batch rarely needs to be reallocated.
         let expected = bytes.len().min(RESERVED_BYTES_MAX) / frame.whole.len();
-        let room = self.shared.limits.room(self.submitted.len());
-        let batch_max = self.shared.limits.batch_max();
+        let room = self.shared.clients.limits.room(self.submitted.len());
+        let batch_max = self.shared.clients.limits.batch_max();
         self.submitted.reserve(&frame, expected.min(room).min(batch_max));
         let mut used = 0;
         let mut flow = Flow::Read;
@@ -475,7 +483,7 @@ impl Turn<'_> {
                 break;
             }
             let next = self.next(&bytes[used..]).filter(|next| {
-                !op_has(next.op, OpCode::proves_identity) && self.shared.limits.room(self.submitted.len()) > 0
+                !op_has(next.op, OpCode::proves_identity) && self.shared.clients.limits.room(self.submitted.len()) > 0
             });
             let Some((next, cost)) = next.and_then(|next| Some((next, self.node_cost(&next)?))) else {
                 break;
@@ -488,7 +496,7 @@ impl Turn<'_> {
     /// Returns whether a request of this size is admitted. A large request is rejected if there is not enough memory
     /// for it, even before it has fully arrived. Small requests are always admitted.
     fn admit_size(&self, bytes: usize) -> bool {
-        let fits = self.shared.limits.large.fits(bytes);
+        let fits = self.shared.clients.limits.large.fits(bytes);
         if !fits {
             self.reject_large(bytes);
         }
@@ -528,7 +536,7 @@ impl Turn<'_> {
         self.shared.stats.received.add(count as u64);
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
-        self.shared.limits.submit(count, frames.bytes());
+        self.shared.clients.limits.submit(count, frames.bytes());
         self.shared.queue.push(NodeEvent::Requests(ClientRequests {
             conn: self.conn.id(),
             session: self.session,

@@ -30,16 +30,16 @@ impl RoomThread {
     /// If the thread cannot be started.
     pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<Option<Self>> {
         let purges = shared.config.purge.interval_ms.is_some();
-        if !purges && !shared.disk_room.is_measured() && shared.memory.limit_bytes().is_none() {
+        if !purges && !shared.storage.disk_room.is_measured() && shared.memory.limit_bytes().is_none() {
             return Ok(None);
         }
-        shared.disk_room.measure_all();
+        shared.storage.disk_room.measure_all();
         let is_stopped = Arc::<AtomicBool>::default();
         let thread = {
             let (of_thread, is_stopped) = (shared.clone(), is_stopped.clone());
             guarded(shared, "zebu-room", move || run(&of_thread, &is_stopped))?
         };
-        shared.disk_room.wake_after_snapshots(thread.thread().clone());
+        shared.storage.disk_room.wake_after_snapshots(thread.thread().clone());
         Ok(Some(Self {
             is_stopped,
             thread: Some(thread),
@@ -59,7 +59,7 @@ impl Drop for RoomThread {
 }
 
 fn run(shared: &Shared, is_stopped: &AtomicBool) {
-    let disks = &shared.disk_room;
+    let disks = &shared.storage.disk_room;
     let interval = shared
         .config
         .purge
@@ -121,7 +121,11 @@ fn measure_memory(shared: &Shared) -> bool {
 
 fn purge(shared: &Shared, retain: u64) {
     let _deleting = activity::during(Activity::Purge);
-    match shared.store.purge(usize::try_from(retain).unwrap_or(usize::MAX)) {
+    match shared
+        .storage
+        .store
+        .purge(usize::try_from(retain).unwrap_or(usize::MAX))
+    {
         Ok(purged) if purged.paths.is_empty() => {}
         Ok(purged) => {
             tracing::info!(
@@ -137,14 +141,15 @@ fn purge(shared: &Shared, retain: u64) {
 }
 
 fn stored(shared: &Shared) -> Option<Stored> {
-    let mut snapshots = shared.store.snapshots().ok()?;
+    let mut snapshots = shared.storage.store.snapshots().ok()?;
     snapshots.retain(|snapshot| !snapshot.is_copy());
     let count = snapshots.len() as u64;
     snapshots.truncate(shared.config.purge.snap_retain_count as usize);
-    let (oldest, logs) = (snapshots.last()?.zxid, shared.store.logs().ok()?);
+    let (oldest, logs) = (snapshots.last()?.zxid, shared.storage.store.logs().ok()?);
     let needed = logs.iter().rposition(|log| log.first <= oldest).unwrap_or(0);
     // The preallocated part of the current log does not count, because the next log would have it too.
     let written = shared
+        .storage
         .log_position
         .lock()
         .as_ref()

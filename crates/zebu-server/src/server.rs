@@ -135,10 +135,10 @@ impl Server {
         let auth = auth_config(&config);
         let mut shared = Shared::new(config, auth, sasl, clock, store, replica);
         shared.stats.quota_refusals = quota_refusals;
-        shared.client_tls.clone_from(&ports.tls);
-        *shared.open_client_ports.get_mut() = addresses;
+        shared.clients.tls.clone_from(&ports.tls);
+        *shared.clients.open_ports.get_mut() = addresses;
         let shared = Arc::new(shared);
-        let _ = shared.client_addresses.set(addresses);
+        let _ = shared.clients.addresses.set(addresses);
         let console = Arc::<Console>::default();
         shared.certificates.lock().extend(ports.tls.clone());
         shared.stats.startup.load_ms.add(load_ms, 1);
@@ -146,7 +146,11 @@ impl Server {
         // Recovery has already logged any mismatches between the tree and the digests in the transaction log. Here they
         // only need to be added to the statistics.
         let (divergences, _) = node.divergences();
-        shared.leader_stats.divergences.store(divergences, Ordering::Relaxed);
+        shared
+            .ensemble
+            .leader_stats
+            .divergences
+            .store(divergences, Ordering::Relaxed);
         // Do not write a snapshot if the recovered data may be incomplete. The snapshot would make the data look
         // complete at the next startup.
         let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
@@ -162,7 +166,7 @@ impl Server {
             let room = RoomThread::start(&shared)?;
             prepare_disk(&shared, needs_snapshot)?;
             let host = start_writers(&shared)?;
-            let data = ensemble::own_data(&shared.store, &recovered, recent)?;
+            let data = ensemble::own_data(&shared.storage.store, &recovered, recent)?;
             let driver = ensemble::start(node, host, data)?;
             let of_thread = shared.clone();
             let thread = guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?;
@@ -242,7 +246,7 @@ impl Server {
     }
 
     fn addresses(&self) -> [Option<SocketAddr>; 2] {
-        let addresses = self.shared.client_addresses.get().copied().unwrap_or_default();
+        let addresses = self.shared.clients.addresses.get().copied().unwrap_or_default();
         addresses.map(|address| address.map(reachable))
     }
 

@@ -90,34 +90,35 @@ impl std::fmt::Display for ServerRole {
 /// State shared by all threads.
 pub(crate) struct Shared {
     pub(crate) config: Config,
-    pub(crate) auth: AuthConfig,
-    /// SASL credentials of the users who can authenticate.
-    pub(crate) sasl: Option<ServerLogin>,
     /// TLS keys and certificates for all ports. Used only for metrics.
     pub(crate) certificates: Mutex<Vec<Arc<TlsContext>>>,
     pub(crate) clock: Clock,
-    pub(crate) heartbeat: Heartbeat,
-    pub(crate) store: Store,
     pub(crate) replica: Applied,
     pub(crate) watches: Watches,
-    pub(crate) long_lists: LongLists,
     pub(crate) queue: NodeQueue,
-    pub(crate) limits: Limits,
-    pub(crate) connection_throttle: ConnectionThrottle,
     pub(crate) stats: ServerStats,
-    pub(crate) disk_room: DiskRoom,
     pub(crate) memory: MemoryLimit,
     /// The audit log's event queue; `None` if audit logging is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
+    pub(crate) clients: ClientState,
+    pub(crate) ensemble: EnsembleState,
+    pub(crate) storage: StorageState,
+    lifecycle: Lifecycle,
+}
+
+/// What belongs to the client ports, and to the connections and sessions of clients.
+pub(crate) struct ClientState {
+    pub(crate) auth: AuthConfig,
+    /// SASL credentials of the users who can authenticate.
+    pub(crate) sasl: Option<ServerLogin>,
+    pub(crate) heartbeat: Heartbeat,
+    pub(crate) long_lists: LongLists,
+    pub(crate) limits: Limits,
+    pub(crate) connection_throttle: ConnectionThrottle,
     /// Recently logged client errors. Repeats are suppressed for a while.
-    pub(crate) client_faults: KnownFaults,
-    pub(crate) leader_stats: LeaderStats,
+    pub(crate) faults: KnownFaults,
     pub(crate) conns: Mutex<BTreeMap<ConnId, Arc<Conn>>>,
     pub(crate) next_conn: AtomicU64,
-    /// Total size of the transactions written durably to the log since the server started, in bytes.
-    pub(crate) log_bytes: AtomicU64,
-    /// The current log file, and how much of it is safely on disk, in bytes.
-    pub(crate) log_position: Mutex<Option<(PathBuf, u64)>>,
     /// Number of global sessions, as reported by the four-letter commands. `local_sessions` is the number of local
     /// sessions.
     pub(crate) sessions: AtomicU64,
@@ -126,21 +127,40 @@ pub(crate) struct Shared {
     pub(crate) frame_bytes_max: usize,
     pub(crate) trace_mask: AtomicI64,
     pub(crate) words: WordTurns,
-    pub(crate) snapshot_requests: SnapshotRequests,
     /// Addresses of the plain and secure client ports; set once the sockets are bound.
-    pub(crate) client_addresses: OnceLock<[Option<SocketAddr>; 2]>,
+    pub(crate) addresses: OnceLock<[Option<SocketAddr>; 2]>,
     /// Addresses on which the two client ports listen now. A reconfiguration can move the plain port.
-    pub(crate) open_client_ports: Mutex<[Option<SocketAddr>; 2]>,
+    pub(crate) open_ports: Mutex<[Option<SocketAddr>; 2]>,
     /// Key and trusted certificates of the client ports, if one of them accepts TLS.
-    pub(crate) client_tls: Option<Arc<TlsContext>>,
+    pub(crate) tls: Option<Arc<TlsContext>>,
+    /// Hands a new client port to the accept loop after a reconfiguration.
+    pub(crate) new_port: NewClientPort,
+}
+
+/// What this server knows about the other members.
+pub(crate) struct EnsembleState {
+    pub(crate) leader_stats: LeaderStats,
     /// The committed ensemble configuration, and this server's role in it.
     pub(crate) membership: RwLock<CurrentMembership>,
-    /// Hands a new client port to the accept loop after a reconfiguration.
-    pub(crate) new_client_port: NewClientPort,
     /// Addresses of the other servers.
     pub(crate) names: Arc<Names>,
     /// Ids of the servers that are connected to the election port.
     pub(crate) reachable: Mutex<BTreeSet<Sid>>,
+}
+
+/// The data directory, and the progress of the log and of snapshots.
+pub(crate) struct StorageState {
+    pub(crate) store: Store,
+    pub(crate) disk_room: DiskRoom,
+    /// Total size of the transactions written durably to the log since the server started, in bytes.
+    pub(crate) log_bytes: AtomicU64,
+    /// The current log file, and how much of it is safely on disk, in bytes.
+    pub(crate) log_position: Mutex<Option<(PathBuf, u64)>>,
+    pub(crate) snapshot_requests: SnapshotRequests,
+}
+
+/// The server's role, and whether and why it ends.
+struct Lifecycle {
     role: AtomicU8,
     /// When the server entered its current role, in milliseconds on the monotonic clock.
     role_since_ms: AtomicU64,
@@ -218,47 +238,55 @@ impl Shared {
             false => ServerRole::Standalone,
         };
         Self {
-            disk_room: DiskRoom::new(&config),
             memory,
             audit: AuditLog::new(&config.audit),
-            config,
-            auth,
-            sasl,
             certificates: Mutex::default(),
             clock,
-            heartbeat: Heartbeat::default(),
-            store,
             replica: Applied::new(replica),
             watches: Watches(Mutex::new(WatchTable::new(hash_seed))),
-            long_lists: LongLists::default(),
             queue: NodeQueue::new(),
-            limits,
-            connection_throttle,
             stats: ServerStats::default(),
-            client_faults: KnownFaults::default(),
-            leader_stats: LeaderStats::new(),
-            conns: Mutex::new(BTreeMap::new()),
-            next_conn: AtomicU64::new(1),
-            log_bytes: AtomicU64::new(0),
-            log_position: Mutex::new(None),
-            sessions: AtomicU64::new(0),
-            local_sessions: AtomicU64::new(0),
-            frame_bytes_max,
-            trace_mask: AtomicI64::new(TRACE_MASK),
-            words: WordTurns::new(),
-            snapshot_requests: SnapshotRequests::default(),
-            client_addresses: OnceLock::new(),
-            open_client_ports: Mutex::default(),
-            client_tls: None,
-            membership: RwLock::new(membership),
-            new_client_port: NewClientPort::default(),
-            names: Arc::default(),
-            reachable: Mutex::default(),
-            role: AtomicU8::new(role as u8),
-            role_since_ms: AtomicU64::new(0),
-            is_stopping: AtomicBool::new(false),
-            node_ended: AtomicBool::new(false),
-            end: watch::Sender::new(None),
+            clients: ClientState {
+                auth,
+                sasl,
+                heartbeat: Heartbeat::default(),
+                long_lists: LongLists::default(),
+                limits,
+                connection_throttle,
+                faults: KnownFaults::default(),
+                conns: Mutex::new(BTreeMap::new()),
+                next_conn: AtomicU64::new(1),
+                sessions: AtomicU64::new(0),
+                local_sessions: AtomicU64::new(0),
+                frame_bytes_max,
+                trace_mask: AtomicI64::new(TRACE_MASK),
+                words: WordTurns::new(),
+                addresses: OnceLock::new(),
+                open_ports: Mutex::default(),
+                tls: None,
+                new_port: NewClientPort::default(),
+            },
+            ensemble: EnsembleState {
+                leader_stats: LeaderStats::new(),
+                membership: RwLock::new(membership),
+                names: Arc::default(),
+                reachable: Mutex::default(),
+            },
+            storage: StorageState {
+                store,
+                disk_room: DiskRoom::new(&config),
+                log_bytes: AtomicU64::new(0),
+                log_position: Mutex::new(None),
+                snapshot_requests: SnapshotRequests::default(),
+            },
+            lifecycle: Lifecycle {
+                role: AtomicU8::new(role as u8),
+                role_since_ms: AtomicU64::new(0),
+                is_stopping: AtomicBool::new(false),
+                node_ended: AtomicBool::new(false),
+                end: watch::Sender::new(None),
+            },
+            config,
         }
     }
 
@@ -270,7 +298,7 @@ impl Shared {
     /// Returns whether a connection was accepted on the TLS-only port (`secureClientPort`). `local` is the connection's
     /// local address, or `None` if the client has disconnected.
     pub(crate) fn is_secure_port(&self, local: Option<SocketAddr>) -> bool {
-        let [_, secure] = self.client_addresses.get().copied().unwrap_or_default();
+        let [_, secure] = self.clients.addresses.get().copied().unwrap_or_default();
         let (Some(secure), Some(local)) = (secure, local) else {
             return false;
         };
@@ -283,7 +311,7 @@ impl Shared {
     /// Records the log file and the offset up to which it is durable.
     pub(crate) fn note_log_position(&self, position: Option<(&Path, u64)>) {
         let Some((file, offset)) = position else { return };
-        match &mut *self.log_position.lock() {
+        match &mut *self.storage.log_position.lock() {
             Some((known, end)) if known == file => *end = offset,
             other => *other = Some((file.to_owned(), offset)),
         }
@@ -291,7 +319,7 @@ impl Shared {
 
     /// Returns this server's current role.
     pub(crate) fn role(&self) -> ServerRole {
-        let role = self.role.load(Ordering::Acquire);
+        let role = self.lifecycle.role.load(Ordering::Acquire);
         let known = ServerRole::ALL.into_iter().find(|known| *known as u8 == role);
         known.unwrap_or(ServerRole::Looking)
     }
@@ -305,14 +333,16 @@ impl Shared {
     }
 
     pub(crate) fn set_role(&self, role: ServerRole) {
-        if self.role.swap(role as u8, Ordering::AcqRel) != role as u8 {
-            self.role_since_ms.store(self.clock.mono().0, Ordering::Relaxed);
+        if self.lifecycle.role.swap(role as u8, Ordering::AcqRel) != role as u8 {
+            self.lifecycle
+                .role_since_ms
+                .store(self.clock.mono().0, Ordering::Relaxed);
         }
     }
 
     /// Returns how long this server has been in its current role, in milliseconds.
     pub(crate) fn role_for_ms(&self) -> u64 {
-        let since = Millis(self.role_since_ms.load(Ordering::Relaxed));
+        let since = Millis(self.lifecycle.role_since_ms.load(Ordering::Relaxed));
         self.clock.mono().since(since)
     }
 
@@ -320,12 +350,12 @@ impl Shared {
     pub(crate) const fn packet_bytes_max(&self) -> usize {
         // Packets can be larger than client frames, because a transaction can be larger than the request that caused
         // it.
-        4 * self.frame_bytes_max + (1 << 20)
+        4 * self.clients.frame_bytes_max + (1 << 20)
     }
 
     /// Returns whether the server is stopping.
     pub(crate) fn is_stopping(&self) -> bool {
-        self.is_stopping.load(Ordering::Acquire)
+        self.lifecycle.is_stopping.load(Ordering::Acquire)
     }
 
     /// Stops the server on request.
@@ -343,7 +373,7 @@ impl Shared {
     /// Records why the server is stopping. An error overrides an earlier stop request, because the shutdown was not
     /// clean.
     fn finish(&self, result: Result<(), Fatal>) {
-        self.end.send_if_modified(|end| {
+        self.lifecycle.end.send_if_modified(|end| {
             let is_more_important = match end {
                 None => true,
                 Some(Ok(())) => result.is_err(),
@@ -354,30 +384,30 @@ impl Shared {
             }
             is_more_important
         });
-        self.is_stopping.store(true, Ordering::Release);
+        self.lifecycle.is_stopping.store(true, Ordering::Release);
         self.queue.push(NodeEvent::Stop);
-        for conn in self.conns.lock().values() {
+        for conn in self.clients.conns.lock().values() {
             conn.wake.notify_one();
         }
     }
 
     /// Records that the node thread has stopped, and will send no more replies.
     pub(crate) fn node_has_ended(&self) {
-        self.node_ended.store(true, Ordering::Release);
+        self.lifecycle.node_ended.store(true, Ordering::Release);
     }
 
     /// Returns whether the node thread has stopped, and will send no more replies.
     pub(crate) fn has_node_ended(&self) -> bool {
-        self.node_ended.load(Ordering::Acquire)
+        self.lifecycle.node_ended.load(Ordering::Acquire)
     }
 
     /// Returns whether the server is stopping because of a fatal error.
     pub(crate) fn has_failed(&self) -> bool {
-        self.end.borrow().as_ref().is_some_and(Result::is_err)
+        self.lifecycle.end.borrow().as_ref().is_some_and(Result::is_err)
     }
 
     /// Returns a channel that reports when and why the server stops.
     pub(crate) fn end(&self) -> watch::Receiver<Option<Result<(), Fatal>>> {
-        self.end.subscribe()
+        self.lifecycle.end.subscribe()
     }
 }

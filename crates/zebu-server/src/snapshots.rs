@@ -74,7 +74,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 pub(crate) async fn request_snapshot(shared: &Arc<Shared>) -> Result<SnapshotFile, String> {
     let (asker, answer) = oneshot::channel();
     let (begun, has_begun) = oneshot::channel();
-    shared.snapshot_requests.add(Request { asker, begun });
+    shared.storage.snapshot_requests.add(Request { asker, begun });
     // Wake the node thread, which may be idle.
     shared.queue.wake();
     match tokio::time::timeout(REQUEST_TIMEOUT, has_begun).await {
@@ -135,7 +135,7 @@ impl Work {
                 return true;
             }
             // The log may be waiting for the room that this snapshot takes.
-            if shared.disk_room.room().disk == Shortage::Exhausted {
+            if shared.storage.disk_room.room().disk == Shortage::Exhausted {
                 break;
             }
             self.changed.wait_for(&mut logged, STOP_INTERVAL);
@@ -323,9 +323,9 @@ impl Snapshots {
 fn run(shared: &Shared, work: &Work, captures: &Receiver<Taken>) {
     while let Ok(mut taken) = captures.recv() {
         let asker = taken.asker.take();
-        shared.disk_room.promise_to_snapshot();
+        shared.storage.disk_room.promise_to_snapshot();
         let written = write_capture(shared, work, taken);
-        shared.disk_room.snapshot_ended();
+        shared.storage.disk_room.snapshot_ended();
         work.pending.fetch_sub(1, Ordering::AcqRel);
         // The next snapshot may have become due meanwhile.
         shared.queue.wake();
@@ -378,7 +378,7 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     let Taken {
         capture, generation, ..
     } = taken;
-    let (disks, memory) = (&shared.disk_room, &shared.memory);
+    let (disks, memory) = (&shared.storage.disk_room, &shared.memory);
     if work.may_give_way && !disks.continues_snapshot(0, 0) {
         return Ok(None);
     }
@@ -386,7 +386,7 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     // the snapshot would not help.
     let had_memory = !memory.is_critical();
     let mut counted = 0;
-    let mut writer = shared.store.snapshot_writer(capture.zxid())?;
+    let mut writer = shared.storage.store.snapshot_writer(capture.zxid())?;
     let mut piece = Vec::with_capacity(PIECE_BYTES * 2);
     capture.encode_head(&mut piece);
     loop {

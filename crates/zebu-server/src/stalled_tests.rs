@@ -57,7 +57,9 @@ impl Running {
     }
 
     fn wait_outstanding(&self, count: usize) {
-        until("requests in work", || self.server.shared.limits.outstanding() == count);
+        until("requests in work", || {
+            self.server.shared.clients.limits.outstanding() == count
+        });
     }
 
     /// Waits until the server throttles a connection, then waits another `ms` milliseconds. The extra delay gives the
@@ -86,7 +88,7 @@ fn requests_above_the_throttle_wait_for_their_turn() {
     running.wait_outstanding(1);
     other.send(&Op::create("/other", b""));
     running.wait_throttled(0);
-    assert_eq!(running.server.shared.limits.outstanding(), 1);
+    assert_eq!(running.server.shared.clients.limits.outstanding(), 1);
     drop(release);
     assert_eq!(one.reply().unwrap().err, 0);
     assert_eq!(other.reply().unwrap().err, 0);
@@ -118,7 +120,7 @@ fn pipelined_requests_are_submitted_up_to_the_throttle_limit() {
         .map(|number| client.send(&Op::create(format!("/{number}"), b"")))
         .collect();
     running.wait_throttled(0);
-    assert_eq!(running.server.shared.limits.outstanding(), 1);
+    assert_eq!(running.server.shared.clients.limits.outstanding(), 1);
     drop(release);
     for xid in xids {
         let reply = client.reply().unwrap();
@@ -218,7 +220,7 @@ fn in_flight_requests_of_a_lost_connection_are_released() {
     running.wait_outstanding(1);
     drop(lost);
     drop(release);
-    let large = &running.server.shared.limits.large;
+    let large = &running.server.shared.clients.limits.large;
     until("its room is free", || large.fits(1000));
     other.create("/other", &[0; 600]);
 }
@@ -298,7 +300,7 @@ fn costly_reads_wait_for_the_writes_before_them_without_the_node() {
         let reply = client.reply().unwrap();
         assert_eq!((reply.xid, reply.err), (xid, 0));
     }
-    assert_eq!(running.server.shared.limits.outstanding(), 0);
+    assert_eq!(running.server.shared.clients.limits.outstanding(), 0);
 }
 
 /// Large `getChildren` replies must be built on the connection's thread, even if the requests follow a write. That
@@ -348,7 +350,10 @@ fn clients_are_served_while_another_thread_reads_a_long_list() {
     let generation = shared.replica.tree_generation();
     // Give the cached child list a timestamp far in the future, so that it is not evicted before the first request
     // arrives.
-    let list = shared.long_lists.get("/long".to_owned(), generation, Millis(u64::MAX));
+    let list = shared
+        .clients
+        .long_lists
+        .get("/long".to_owned(), generation, Millis(u64::MAX));
     let reading = list.listing.lock();
     let mut lister = Session::new(running.address, 30_000);
     lister.send(&Op::ChildrenAndWatch("/long".into()).without_stat());
@@ -367,7 +372,9 @@ fn neither_words_nor_reads_wait_for_the_node() {
     // Send `dump`, which has to wait for the stalled node thread. It must not hold up the other commands.
     let mut dump = connect(running.address);
     dump.write_all(b"dump").unwrap();
-    until("it is being answered", || running.server.shared.conns.lock().len() == 2);
+    until("it is being answered", || {
+        running.server.shared.clients.conns.lock().len() == 2
+    });
     for other in [
         "ruok", "isro", "srvr", "envi", "wchs", "gtmk", "hash", "srst", "mntr", "conf", "dirs",
     ] {

@@ -45,8 +45,8 @@ pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
         }
         replaced.measure(&shared).await;
         let now = shared.clock.mono();
-        shared.heartbeat.beat(now);
-        shared.long_lists.forget_unused(now);
+        shared.clients.heartbeat.beat(now);
+        shared.clients.long_lists.forget_unused(now);
         console.record(&shared);
         if watch_sweeper.as_ref().is_none_or(JoinHandle::is_finished) && shared.watches.0.lock().wants_sweep() {
             let own = shared.clone();
@@ -63,18 +63,21 @@ pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
 fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(SocketAddr, Fault)> {
     let judge = Judge {
         now,
-        is_tight: shared.limits.is_tight(),
-        is_crowded: shared.limits.frames.wanted() > 0,
+        is_tight: shared.clients.limits.is_tight(),
+        is_crowded: shared.clients.limits.frames.wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
         // Only followers and observers close connections that stay silent beyond the session timeout; a leader or
         // standalone server expires the session instead. Skip the check if this process has just been stalled, because
         // clients would seem silent while their messages are still waiting in the sockets.
         closes_silent: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer)
-            && !shared.heartbeat.has_missed(now, u64::from(shared.config.tick_time_ms)),
+            && !shared
+                .clients
+                .heartbeat
+                .has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
     let mut closed = Vec::new();
     let mut holders = Vec::new();
-    for conn in shared.conns.lock().values() {
+    for conn in shared.clients.conns.lock().values() {
         let Some(fault) = judge.fault(conn) else { continue };
         match fault {
             Fault::Stalled => holders.push((conn.outbox.counted() + replaced.of(conn), conn.clone(), fault)),
@@ -89,8 +92,8 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
         }
     }
     holders.sort_unstable_by_key(|(bytes, ..)| Reverse(*bytes));
-    let mut missing_for_replies = shared.limits.unsent_excess();
-    let mut missing_for_requests = shared.limits.frames.wanted();
+    let mut missing_for_replies = shared.clients.limits.unsent_excess();
+    let mut missing_for_requests = shared.clients.limits.frames.wanted();
     for (bytes, conn, fault) in holders {
         let missing = match fault {
             Fault::Stalled => &mut missing_for_replies,
@@ -261,7 +264,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let (address, shared) = (server.client_address(), &server.shared);
-        let frames = &shared.limits.frames;
+        let frames = &shared.clients.limits.frames;
         let idle = [(); 2].map(|()| {
             let client = Session::new(address, 30_000);
             client
@@ -272,7 +275,7 @@ mod tests {
             client
         });
         let reserved = || {
-            let conns = shared.conns.lock();
+            let conns = shared.clients.conns.lock();
             conns
                 .values()
                 .filter(|conn| conn.reserved.load(Ordering::Relaxed) > 0)
@@ -294,7 +297,9 @@ mod tests {
             });
             creating.join().unwrap();
         });
-        until("one of the two connections is left", || shared.conns.lock().len() == 2);
+        until("one of the two connections is left", || {
+            shared.clients.conns.lock().len() == 2
+        });
         assert_eq!(reserved(), 1);
         drop((idle, others));
         server.stop();

@@ -168,7 +168,7 @@ async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
 /// Waits until all accepted requests have been answered and the connections are closed. Called during shutdown.
 async fn drain(shared: &Shared) {
     let deadline = tokio::time::Instant::now() + DRAIN_TIMEOUT;
-    while !shared.conns.lock().is_empty() && tokio::time::Instant::now() < deadline {
+    while !shared.clients.conns.lock().is_empty() && tokio::time::Instant::now() < deadline {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

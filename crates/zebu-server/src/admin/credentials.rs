@@ -55,7 +55,7 @@ pub(super) async fn identities(shared: &Shared, request: &Request) -> Result<Vec
         None if scheme == access::IP => return Err(Refusal::Invalid),
         None => String::new(),
     };
-    auth::authenticate(&shared.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
+    auth::authenticate(&shared.clients.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
 }
 
 /// Returns the caller's address, or `None` if a trusted proxy has reported something that is not an address.

@@ -196,7 +196,7 @@ impl Service for Admin {
 
     fn refused(&self, peer: SocketAddr, cause: &str) {
         if let Some(server) = self.server.get() {
-            server.client_faults.refused(peer, &format!("admin port: {cause}"));
+            server.clients.faults.refused(peer, &format!("admin port: {cause}"));
         }
     }
 }
@@ -309,7 +309,7 @@ mod tests {
         client.shutdown(Shutdown::Write).unwrap();
         let _ = client.read_to_end(&mut Vec::new());
         let cause = "admin port: the bytes received are not TLS";
-        let faults = &server.shared.client_faults;
+        let faults = &server.shared.clients.faults;
         assert!(!faults.remember([127, 0, 0, 1].into(), cause, Instant::now()));
     }
 

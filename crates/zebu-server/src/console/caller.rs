@@ -47,7 +47,7 @@ impl Caller {
             if !scheme.eq_ignore_ascii_case(access::DIGEST) || !secret.contains(':') {
                 return Err(ErrorCode::AuthFailed.into());
             }
-            let proved = auth::authenticate(&shared.auth, access::DIGEST, Some(secret.as_bytes()), &address);
+            let proved = auth::authenticate(&shared.clients.auth, access::DIGEST, Some(secret.as_bytes()), &address);
             ids.extend(proved.ok_or(ErrorCode::AuthFailed)?);
             login = Some(Secret::from(secret));
         }
@@ -62,7 +62,7 @@ impl Caller {
         };
         let ids = gate::admit_visitor(shared, visitor).await.inspect_err(|closed| {
             if let Closed::Certificate(cause) = closed {
-                shared.client_faults.refused(peer, &format!("console: {cause}"));
+                shared.clients.faults.refused(peer, &format!("console: {cause}"));
             }
         })?;
         Ok(Self {

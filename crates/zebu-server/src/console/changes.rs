@@ -35,7 +35,7 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: &Cal
     let path = request.parameter("path").unwrap_or_default().to_owned();
     let change = Change::parse(&request, &path)?;
     check_trust(shared, caller, &change, &path)?;
-    let data = request.body.read(shared.frame_bytes_max).await;
+    let data = request.body.read(shared.clients.frame_bytes_max).await;
     let data = data.map_err(|error| Refusal::new(StatusCode::BAD_REQUEST, "BadArguments", format!("{error}.")))?;
     let perform = async {
         let mut client = OwnClient::connect(shared, console, caller.peer).await?;

@@ -32,11 +32,12 @@ pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &R
     let count = nodes::number(request, "count", 100)?.min(CLIENTS_MAX);
     aside(shared, console, move |shared| {
         let (connections, oldest): (usize, Vec<Arc<Conn>>) = {
-            let conns = shared.conns.lock();
+            let conns = shared.clients.conns.lock();
             (conns.len(), conns.values().take(count).cloned().collect())
         };
         let clients: Vec<Value> = oldest.iter().map(|conn| describe(shared, conn)).collect();
-        let sessions = shared.sessions.load(Ordering::Relaxed) + shared.local_sessions.load(Ordering::Relaxed);
+        let sessions =
+            shared.clients.sessions.load(Ordering::Relaxed) + shared.clients.local_sessions.load(Ordering::Relaxed);
         Ok(json!({ "connections": connections, "sessions": sessions, "clients": clients }))
     })
     .await

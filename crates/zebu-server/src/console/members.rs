@@ -77,9 +77,10 @@ impl Members {
 /// Returns the ensemble members to show in the console. Queries the other members again if their cached status is
 /// stale.
 pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Option<Sid>, zxid: Zxid) -> Vec<Value> {
-    let config = shared.membership.read().config.clone();
+    let config = shared.ensemble.membership.read().config.clone();
     let own_port = shared
-        .client_addresses
+        .clients
+        .addresses
         .get()
         .and_then(|[plain, _]| *plain)
         .map(|address| address.port());
@@ -92,7 +93,7 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
             "isServing": shared.serves_clients(),
             "role": shared.role().name(),
             "zxid": zxid.to_string(),
-            "connections": shared.conns.lock().len(),
+            "connections": shared.clients.conns.lock().len(),
             "version": product(&java_text::version()),
         })
     };
@@ -205,7 +206,11 @@ fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid
 
 async fn ask(shared: &Shared, place: HostPort) -> Known {
     let answer = timeout(REPLY_TIMEOUT, async {
-        let found = shared.names.find(std::slice::from_ref(&place), REPLY_TIMEOUT).await;
+        let found = shared
+            .ensemble
+            .names
+            .find(std::slice::from_ref(&place), REPLY_TIMEOUT)
+            .await;
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for (_, addresses) in found {
             match send(&addresses?).await {

@@ -195,7 +195,10 @@ impl Names {
                 return Ok(names);
             }
             let generation = shared.replica.tree_generation();
-            let list = shared.long_lists.get(path.to_owned(), generation, shared.clock.mono());
+            let list = shared
+                .clients
+                .long_lists
+                .get(path.to_owned(), generation, shared.clock.mono());
             let mut listing: parking_lot::MutexGuard<'_, Listing> = list.listing.lock();
             if listing.update(&node) {
                 listing.encode(&mut names);

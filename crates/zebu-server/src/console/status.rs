@@ -39,16 +39,16 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
         "uptimeMs": shared.clock.mono().0,
         "reads": requests(shared.stats.read_latency.read()),
         "writes": requests(shared.stats.update_latency.read()),
-        "sessions": shared.sessions.load(Ordering::Relaxed),
-        "localSessions": shared.local_sessions.load(Ordering::Relaxed),
-        "connections": shared.conns.lock().len(),
+        "sessions": shared.clients.sessions.load(Ordering::Relaxed),
+        "localSessions": shared.clients.local_sessions.load(Ordering::Relaxed),
+        "connections": shared.clients.conns.lock().len(),
         "watches": shared.watches.0.lock().len(),
-        "outstanding": shared.limits.outstanding(),
+        "outstanding": shared.clients.limits.outstanding(),
         "nodes": nodes,
         "ephemerals": ephemerals,
         "dataBytes": data_bytes,
         "zxid": zxid.to_string(),
-        "freeBytes": shared.disk_room.free_bytes(),
+        "freeBytes": shared.storage.disk_room.free_bytes(),
         "warning": warning,
     })
 }
@@ -57,7 +57,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
 fn leader(shared: &Shared, console: &Console) -> Option<Sid> {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id,
-        ServerRole::Follower => Some(Sid(shared.leader_stats.master.load(Ordering::Relaxed))),
+        ServerRole::Follower => Some(Sid(shared.ensemble.leader_stats.master.load(Ordering::Relaxed))),
         ServerRole::Observer => console.members.leader(),
         ServerRole::Standalone | ServerRole::Looking | ServerRole::ReadOnly => None,
     }

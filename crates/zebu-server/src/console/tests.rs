@@ -169,7 +169,7 @@ fn invented_user_from_another_machine_changes_nothing() {
     };
     let (status, _) = trial.read(elsewhere, "node?path=/open");
     assert_eq!(status, 403, "the client port is not open to other machines either");
-    *trial.server.shared.open_client_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
+    *trial.server.shared.clients.open_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
     assert_eq!(trial.read(elsewhere, "node?path=/open").0, 200);
     assert_eq!(
         trial
@@ -201,7 +201,7 @@ fn callers_without_a_certificate_read_only_what_the_plain_port_would_give_them()
         ([port(ELSEWHERE), port(ELSEWHERE)], 200, 200),
         ([None, port(ELSEWHERE)], 403, 403),
     ] {
-        *trial.server.shared.open_client_ports.lock() = ports;
+        *trial.server.shared.clients.open_ports.lock() = ports;
         let statuses = [here, elsewhere].map(|from| trial.read(from, "node?path=/open").0);
         assert_eq!(statuses, [of_here, of_elsewhere], "{ports:?}");
     }
@@ -217,7 +217,7 @@ fn callers_behind_a_proxy_are_not_users_of_this_machine() {
     };
     assert_eq!(trial.read(behind, "node?path=/open").0, 403);
     let port = Some(SocketAddr::from((ELSEWHERE, 2181)));
-    *trial.server.shared.open_client_ports.lock() = [port, None];
+    *trial.server.shared.clients.open_ports.lock() = [port, None];
     assert_eq!(trial.read(behind, "node?path=/open").0, 200);
     let set = "node?path=/open&version=0";
     assert_eq!(trial.call(behind, Method::PUT, set, "x").0, 403);
@@ -236,7 +236,7 @@ fn setting_closes_every_document_with_paths_and_no_other() {
         (ConsoleNodes::Off, [403, 403, 403]),
     ] {
         let trial = Trial::with_nodes(Some(nodes));
-        *trial.server.shared.open_client_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
+        *trial.server.shared.clients.open_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
         let statuses = |document| [ALICE, ALICE_ELSEWHERE, behind].map(|from| trial.read(from, document).0);
         for document in ["node?path=/", "children?path=/", "largest", "watches"] {
             assert_eq!(statuses(document), expected, "{nodes:?} {document}");
@@ -292,7 +292,7 @@ fn children_are_returned_in_sorted_batches() {
 fn clients_and_watches_are_listed() {
     let trial = Trial::start();
     let _client = std::net::TcpStream::connect(trial.server.client_address()).unwrap();
-    while trial.server.shared.conns.lock().is_empty() {
+    while trial.server.shared.clients.conns.lock().is_empty() {
         std::thread::yield_now();
     }
     let (_, clients) = trial.read(NOBODY, "clients");

@@ -151,7 +151,7 @@ impl EnsembleDriver {
             PeerEvent::LeaderConnected { connection, sid, link } => {
                 if member.is_connection(connection) {
                     out.links.leader = Some(link);
-                    out.host.shared.leader_stats.set_master(sid);
+                    out.host.shared.ensemble.leader_stats.set_master(sid);
                 }
                 member.leader_connected(out, connection, sid)?;
             }
@@ -187,11 +187,11 @@ impl EnsembleDriver {
         match event {
             ElectionEvent::Notified { from, received } => member.notified(out, from, &received.message),
             ElectionEvent::Reachable(sid) => {
-                out.host.shared.reachable.lock().insert(sid);
+                out.host.shared.ensemble.reachable.lock().insert(sid);
                 member.reachable(out, sid, true)
             }
             ElectionEvent::Unreachable(sid) => {
-                out.host.shared.reachable.lock().remove(&sid);
+                out.host.shared.ensemble.reachable.lock().remove(&sid);
                 member.reachable(out, sid, false)
             }
             ElectionEvent::Panicked => {
@@ -233,7 +233,7 @@ fn publish(member: &Member<ServerOutside>, outside: &mut ServerOutside) {
     }
     let shared = &outside.host.shared;
     let own = shared.config.server_id.unwrap_or_default();
-    let (stats, pending_syncs) = (&shared.leader_stats, member.pending_syncs());
+    let (stats, pending_syncs) = (&shared.ensemble.leader_stats, member.pending_syncs());
     let links: Vec<&Arc<Link>> = outside.links.learners.iter().map(|(_, link)| link).collect();
     stats.publish(peer, &links, own, pending_syncs);
 }

@@ -56,6 +56,7 @@ impl Journal {
             Event::Proposed(proposals) => {
                 stats.proposals.add(proposals.len() as u64);
                 shared
+                    .ensemble
                     .leader_stats
                     .proposed(proposals.iter().map(|proposal| proposal.txn.len()));
             }
@@ -93,7 +94,7 @@ impl Journal {
             MemberRole::Leader => {
                 stats.unavailable_ms.add(lasted_ms, 1);
                 stats.leader_unavailable_ms.add(lasted_ms, 1);
-                shared.leader_stats.begin(now.0);
+                shared.ensemble.leader_stats.begin(now.0);
             }
             MemberRole::Follower | MemberRole::Observer => stats.unavailable_ms.add(lasted_ms, 1),
             MemberRole::ReadOnly => {
@@ -137,7 +138,7 @@ impl Journal {
             "no leader found"
         };
         let members = peer.members();
-        let connected = shared.reachable.lock().clone();
+        let connected = shared.ensemble.reachable.lock().clone();
         let is_reachable = |sid: &Sid| *sid == self.sid || connected.contains(sid);
         let (reachable, missing): (Vec<Sid>, Vec<Sid>) = members.voters().into_iter().partition(is_reachable);
         let (reached, missing) = (ids(reachable.iter()), ids(missing.iter()));

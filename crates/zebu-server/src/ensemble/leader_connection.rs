@@ -135,7 +135,7 @@ impl Task {
         let prepare = move |socket: &TcpSocket| socket.set_nodelay(nodelay);
         let timeouts = timeouts(&self.shared.config, routes);
         let connected = tokio::select! {
-            connected = connect(routes, &self.shared.names, prepare, &self.protection, timeouts) => connected,
+            connected = connect(routes, &self.shared.ensemble.names, prepare, &self.protection, timeouts) => connected,
             _ = closed.changed() => return,
         };
         let connection = self.connection;
@@ -253,9 +253,9 @@ impl Task {
     /// Makes this server pause if it could not keep the leader's tree. Each attempt costs the leader a whole transfer.
     fn note_fit(&self, received: &io::Result<()>) {
         match received {
-            Ok(()) => self.shared.disk_room.tree_did_fit(),
+            Ok(()) => self.shared.storage.disk_room.tree_did_fit(),
             Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::OutOfMemory) => {
-                let pause_s = self.shared.disk_room.tree_did_not_fit().as_secs();
+                let pause_s = self.shared.storage.disk_room.tree_did_not_fit().as_secs();
                 tracing::error!(%error, pause_s, "this server has no room for the leader's tree; it tries again after a pause, or when disk space is freed");
             }
             Err(_) => {}
@@ -267,7 +267,12 @@ impl Task {
         let before = writer.file_bytes();
         writer.write(piece).map_err(unstored)?;
         let written = writer.file_bytes() - before;
-        if !self.shared.disk_room.continues_snapshot(written, READ_BYTES as u64) {
+        if !self
+            .shared
+            .storage
+            .disk_room
+            .continues_snapshot(written, READ_BYTES as u64)
+        {
             return Err(unstored(
                 "dataDir is full: it must hold the tree beside the old files; free space, for example with `zebu purge`",
             ));
@@ -290,7 +295,7 @@ impl Task {
         let settings = self.shared.replica.read().tree().settings().clone();
         let mut stream = SnapshotStream::new(self.shared.packet_bytes_max());
         let mut loader = Loader::new(settings);
-        let mut writer = self.shared.store.snapshot_writer(zxid).map_err(unstored)?;
+        let mut writer = self.shared.storage.store.snapshot_writer(zxid).map_err(unstored)?;
         let mut received: u64 = 0;
         loop {
             let mut at = 0;

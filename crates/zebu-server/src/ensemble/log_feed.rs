@@ -40,7 +40,7 @@ async fn on_own_thread(
 
 fn read_portion(shared: &Shared, link: &Link, read: &LogRead) -> Option<LogPart> {
     let _reading = activity::during(Activity::ReadLog);
-    let store = &shared.store;
+    let store = &shared.storage.store;
     let portion = link.read_log(read, || {
         if !read.may_be_declined {
             return store.log_rest_reader(read.after, read.until);

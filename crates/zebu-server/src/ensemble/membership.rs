@@ -51,7 +51,11 @@ pub(super) fn follow_client_address(
 async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address: HostPort) {
     let mut is_logged = false;
     loop {
-        let found = shared.names.find(std::slice::from_ref(&address), LOOK_UP).await;
+        let found = shared
+            .ensemble
+            .names
+            .find(std::slice::from_ref(&address), LOOK_UP)
+            .await;
         let error = {
             let mut port = port.lock();
             if port.address.as_ref() != Some(&address) {
@@ -64,7 +68,7 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
                     // Reopen the port only if clients cannot already reach it at the new address. A port that is open
                     // on all interfaces needs reopening only if the port number has changed.
                     if listen.port != there.port || (there.host.is_some() && there.host != listen.host) {
-                        shared.new_client_port.put(listen);
+                        shared.clients.new_port.put(listen);
                         port.listen = listen;
                     }
                     return;

@@ -100,7 +100,7 @@ impl ServerOutside {
     }
 
     fn save_epoch(&self, file: EpochFile, epoch: Epoch) -> Result<(), Stopped> {
-        let saved = self.shared().store.write_epoch(file, epoch);
+        let saved = self.shared().storage.store.write_epoch(file, epoch);
         saved.map_err(|error| self.stopped(&error))
     }
 
@@ -177,13 +177,13 @@ impl Outside for ServerOutside {
     }
 
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped> {
-        let epochs = self.shared().store.load_epochs(last);
+        let epochs = self.shared().storage.store.load_epochs(last);
         let epochs = epochs.map_err(|error| self.stopped(&error))?;
         Ok(epochs.current)
     }
 
     fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped> {
-        let saved = self.shared().store.set_refilling(epoch);
+        let saved = self.shared().storage.store.set_refilling(epoch);
         saved.map_err(|error| self.stopped(&error))
     }
 
@@ -193,14 +193,14 @@ impl Outside for ServerOutside {
     }
 
     fn resume_files(&mut self, last: Zxid) {
-        let writer = self.shared().store.log_writer(last);
+        let writer = self.shared().storage.store.log_writer(last);
         self.host.log.replace(Some(writer));
         let log_bytes = self.host.log.bytes();
         self.host.snapshots.restart(self.host.applied_count, log_bytes);
     }
 
     fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped> {
-        match self.shared().store.truncate_log(last) {
+        match self.shared().storage.store.truncate_log(last) {
             Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
             Err(error) => Err(self.stopped(&error)),
         }
@@ -212,8 +212,8 @@ impl Outside for ServerOutside {
         let recent_count = self.shared().config.ensemble.commit_log_count as usize;
         // Free the old tree first, because two may not fit in memory.
         self.replace_tree(Tree::new(settings.clone()));
-        let (tree, _, recent) =
-            recovery::restore(&self.shared().store, settings, recent_count).map_err(|error| self.stopped(&error))?;
+        let (tree, _, recent) = recovery::restore(&self.shared().storage.store, settings, recent_count)
+            .map_err(|error| self.stopped(&error))?;
         self.replace_tree(tree);
         Ok(within(self.shared().memory.shares, recent))
     }
@@ -261,7 +261,7 @@ impl Outside for ServerOutside {
     }
 
     fn config_activated(&mut self, config: &Arc<QuorumConfig>, is_observer: bool) {
-        *self.shared().membership.write() = CurrentMembership {
+        *self.shared().ensemble.membership.write() = CurrentMembership {
             config: config.clone(),
             is_observer,
         };

@@ -161,7 +161,7 @@ impl Listener {
         let mut open_at = Vec::new();
         let mut attempts = 0;
         let failures = loop {
-            let found = self.shared.names.find(places, LOOK_UP).await;
+            let found = self.shared.ensemble.names.find(places, LOOK_UP).await;
             let opened = listening::open(&found, &open_at);
             for (address, listener) in opened.listeners {
                 open_at.push(address);
@@ -252,7 +252,7 @@ impl Listener {
     ) -> Result<(Transport, Option<PeerCertificate>), Unprotected> {
         let (mut transport, certificate) = self.protection.accept(socket, received).await?;
         let hosts = || {
-            let members = &self.shared.membership.read().config.members;
+            let members = &self.shared.ensemble.membership.read().config.members;
             let addresses = members.values().flat_map(|member| &member.addresses);
             addresses.map(|address| address.host.clone()).collect()
         };
@@ -379,7 +379,7 @@ impl Learner {
             faults,
             ..
         } = &*self.caller.listener;
-        let members = shared.membership.read().config.clone();
+        let members = shared.ensemble.membership.read().config.clone();
         let addresses = members.members.get(&sid).map(|member| &member.addresses[..]);
         let hosts = addresses.unwrap_or_default().iter().map(|address| address.host.clone());
         let checked = protection.check_name(self.certificate.as_ref(), sid, self.link.peer, hosts, faults);

@@ -155,7 +155,7 @@ fn the_last_transactions_that_a_leader_prepares_are_part_of_its_history() {
     let (nap_of_follower, first_nap) = (stall(follower), stall(leader_of_now));
     client.send(&Op::create("/last", b""));
     let shared = &leader_of_now.shared;
-    until("the write is in the queue", || shared.limits.outstanding() == 1);
+    until("the write is in the queue", || shared.clients.limits.outstanding() == 1);
     // Queue a second pause before ending the first, so that the node thread pauses again right after handling the
     // write, within the same batch of events.
     let second_nap = nap(leader_of_now);
@@ -217,7 +217,15 @@ fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     until("the follower has it", || {
         follower.shared.replica.read().tree().last_zxid() == last
     });
-    assert_eq!(follower.shared.leader_stats.divergences.load(Ordering::Relaxed), 0);
+    assert_eq!(
+        follower
+            .shared
+            .ensemble
+            .leader_stats
+            .divergences
+            .load(Ordering::Relaxed),
+        0
+    );
     let lose = TxnRecord {
         header: TxnHeader {
             session: SessionId(1),

@@ -191,7 +191,7 @@ fn open_election_port(
     ElectionPort::start(
         runtime,
         ElectionPortConfig {
-            names: shared.names.clone(),
+            names: shared.ensemble.names.clone(),
             protection: protection.clone(),
             sid: config.server_id.unwrap_or_default(),
             addresses: own.iter().map(MemberAddress::election).collect(),

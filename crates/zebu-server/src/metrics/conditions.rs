@@ -141,7 +141,7 @@ fn not_serving(facts: &Facts<'_>) -> Option<Condition> {
     let shared = facts.shared;
     let ensemble = &shared.config.ensemble;
     // `oraclePath` lets one server of two lead alone.
-    let has_quorum = ensemble.oracle_path.is_some() || shared.leader_stats.has_quorum.load(Ordering::Relaxed);
+    let has_quorum = ensemble.oracle_path.is_some() || shared.ensemble.leader_stats.has_quorum.load(Ordering::Relaxed);
     let (text, remedy) = match shared.role() {
         _ if shared.is_stopping() => ("the server is stopping", USE_OTHERS),
         ServerRole::Looking => ("there is no quorum; this server is looking for a leader", FIND_OTHERS),
@@ -157,7 +157,7 @@ fn not_serving(facts: &Facts<'_>) -> Option<Condition> {
 
 fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
     let has_no_leader = matches!(facts.shared.role(), ServerRole::Looking | ServerRole::ReadOnly);
-    (has_no_leader && facts.shared.store.awaits_refill()).then(|| {
+    (has_no_leader && facts.shared.storage.store.awaits_refill()).then(|| {
         Severity::NotReady.because(
             "this server lacks data, and does not vote until a leader has sent all of it (db.autocreate=false)",
             "start a quorum of the other servers",
@@ -213,7 +213,7 @@ fn restore(facts: &Facts<'_>) -> Option<Condition> {
 }
 
 fn disk(facts: &Facts<'_>) -> Option<Condition> {
-    let room = &facts.shared.disk_room;
+    let room = &facts.shared.storage.disk_room;
     let severity = if room.is_low() {
         Severity::Problem
     } else {

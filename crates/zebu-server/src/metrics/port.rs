@@ -130,7 +130,8 @@ impl Service for Metrics {
 
     fn refused(&self, peer: SocketAddr, cause: &str) {
         self.shared
-            .client_faults
+            .clients
+            .faults
             .refused(peer, &format!("port for metrics: {cause}"));
     }
 }

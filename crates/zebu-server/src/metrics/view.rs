@@ -59,7 +59,7 @@ impl<'a> View<'a> {
         Self {
             shared,
             stats: &shared.stats,
-            leader: &shared.leader_stats,
+            leader: &shared.ensemble.leader_stats,
             role: shared.role(),
             now_ms: shared.clock.mono().0,
             latency: shared.stats.latency(),
@@ -69,8 +69,8 @@ impl<'a> View<'a> {
             ephemerals,
             watches,
             fired,
-            connections: shared.conns.lock().len(),
-            proposals: shared.leader_stats.proposals(),
+            connections: shared.clients.conns.lock().len(),
+            proposals: shared.ensemble.leader_stats.proposals(),
             quotas: OnceCell::new(),
         }
     }

@@ -67,7 +67,7 @@ impl Turn<'_> {
 
     /// Logs why a client was refused.
     pub(super) fn log_refusal(&self, cause: &'static str) {
-        self.shared.client_faults.refused(self.conn.peer, cause);
+        self.shared.clients.faults.refused(self.conn.peer, cause);
     }
 
     /// Authenticates the client, and adds the resulting identities. They apply only to later requests.
@@ -103,7 +103,9 @@ impl Turn<'_> {
             Ok(Request::Auth { scheme, .. }) if scheme == access::X509 => {
                 self.ids.iter().any(|id| id.scheme == access::X509).then(Vec::new)
             }
-            Ok(Request::Auth { scheme, auth }) => auth::authenticate(&self.shared.auth, &scheme, auth, &address),
+            Ok(Request::Auth { scheme, auth }) => {
+                auth::authenticate(&self.shared.clients.auth, &scheme, auth, &address)
+            }
             _ => None,
         };
         if !proved.is_some_and(|proved| self.conn.add_ids(proved)) {
@@ -130,7 +132,7 @@ impl Turn<'_> {
             tracing::debug!(peer = %self.conn.peer, "connection closed: a SASL request without a token");
             return (used, Flow::Closed);
         };
-        let Some(sasl) = &self.shared.sasl else {
+        let Some(sasl) = &self.shared.clients.sasl else {
             self.reply_token(frame.xid, None);
             return (used, Flow::Read);
         };

@@ -32,7 +32,7 @@ impl Turn<'_> {
         self.handle.touch(self.now);
         let mut used = 0;
         let mut flow = Flow::Read;
-        while let Ok(Some(frame)) = RequestFrame::first(&bytes[used..], self.shared.frame_bytes_max)
+        while let Ok(Some(frame)) = RequestFrame::first(&bytes[used..], self.shared.clients.frame_bytes_max)
             && flow == Flow::Read
         {
             let handled = if is_throttlable(frame.op) {

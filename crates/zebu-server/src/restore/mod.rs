@@ -171,7 +171,7 @@ impl Work<'_> {
             deleted,
             log_bytes,
         } = difference;
-        if !self.shared.disk_room.log_fits(log_bytes) {
+        if !self.shared.storage.disk_room.log_fits(log_bytes) {
             return Err(RestoreError::NoRoom("the changes"));
         }
         let left_out = self.restored.left_out;
@@ -333,7 +333,7 @@ impl<'a> Submitter<'a> {
             match step.recv_timeout(STOP_CHECK_INTERVAL) {
                 Ok(()) => return Ok(()),
                 Err(RecvTimeoutError::Timeout) => self.check_service()?,
-                Err(RecvTimeoutError::Disconnected) if self.shared.disk_room.is_low() => {
+                Err(RecvTimeoutError::Disconnected) if self.shared.storage.disk_room.is_low() => {
                     return Err(RestoreError::Interrupted("the disk is nearly full"));
                 }
                 Err(RecvTimeoutError::Disconnected) => return Err(INTERRUPTED),

@@ -46,7 +46,7 @@ pub(super) fn receive(shared: &Shared, mut portions: mpsc::Receiver<Option<Bytes
                 if start.len() >= 4 {
                     suffix(&start)?;
                 }
-                if !shared.disk_room.fits(PORTION_BYTES) {
+                if !shared.storage.disk_room.fits(PORTION_BYTES) {
                     return Err(RestoreError::NoRoom("the snapshot"));
                 }
                 length += portion.len();
@@ -79,7 +79,7 @@ fn suffix(start: &[u8]) -> Result<&'static str, RestoreError> {
 /// Loads the snapshot in `folder`. `length` is its size in bytes.
 fn load(shared: &Shared, folder: &Path, length: usize) -> Result<Tree, RestoreError> {
     let options = StoreOptions {
-        record_bytes_max: shared.store.options().record_bytes_max,
+        record_bytes_max: shared.storage.store.options().record_bytes_max,
         ..StoreOptions::new(folder)
     };
     let settings = shared.replica.read().tree().settings().clone();

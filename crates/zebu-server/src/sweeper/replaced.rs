@@ -53,7 +53,7 @@ impl Replaced {
     /// Measures the memory used by node values that are gone from the tree, but are kept alive by unsent replies. The
     /// measurement is skipped if unsent replies hold little node data, or if the last measurement was very recent.
     pub(super) async fn measure(&mut self, shared: &Shared) {
-        let limits = &shared.limits;
+        let limits = &shared.clients.limits;
         if !limits.shares_much() {
             self.by_conn.clear();
             limits.set_replaced(0);
@@ -64,7 +64,7 @@ impl Replaced {
             self.forget_freed(shared);
             return;
         }
-        let conns: Vec<Arc<Conn>> = shared.conns.lock().values().cloned().collect();
+        let conns: Vec<Arc<Conn>> = shared.clients.conns.lock().values().cloned().collect();
         self.examine(&conns).await;
         limits.set_replaced(self.by_conn.values().sum());
         self.next = Instant::now() + started.elapsed() * PAUSE;
@@ -74,14 +74,14 @@ impl Replaced {
     /// Without this correction, the server would keep closing connections to relieve a memory shortage that is already
     /// over.
     fn forget_freed(&mut self, shared: &Shared) {
-        let conns = shared.conns.lock();
+        let conns = shared.clients.conns.lock();
         self.by_conn.retain(|id, bytes| {
             let conn = conns.get(id).filter(|conn| conn.closing() != Some(Close::Now));
             *bytes = conn.map_or(0, |conn| conn.outbox.len().min(*bytes));
             *bytes > 0
         });
         drop(conns);
-        shared.limits.set_replaced(self.by_conn.values().sum());
+        shared.clients.limits.set_replaced(self.by_conn.values().sum());
     }
 
     async fn examine(&mut self, conns: &[Arc<Conn>]) {
@@ -167,10 +167,10 @@ mod tests {
             establish(&conn);
             let mut queue = conn.outbox.lock();
             let put = |rope: &mut zebu_node::Rope| (0..200).for_each(|_| rope.put_shared(&value));
-            conn.outbox.push(&mut queue, &shared.limits, put);
+            conn.outbox.push(&mut queue, &shared.clients.limits, put);
             drop(queue);
             replaced.by_conn.insert(conn.id, 200 * MIB);
-            shared.conns.lock().insert(conn.id, conn);
+            shared.clients.conns.lock().insert(conn.id, conn);
         }
         replaced.next = Instant::now() + Duration::from_hours(1);
         let mut closed = Vec::new();

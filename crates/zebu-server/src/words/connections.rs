@@ -68,6 +68,7 @@ pub(crate) fn for_each(shared: &Shared, mut visit: impl FnMut(&Arc<Conn>)) {
         page.clear();
         page.extend(
             shared
+                .clients
                 .conns
                 .lock()
                 .range((after, Bound::Unbounded))
@@ -189,7 +190,7 @@ mod tests {
         let mut client = Session::new(server.client_address(), 30_000);
         // Wait for the counter, because the handshake reply can arrive before the node thread has counted it.
         until("the handshake is counted", || server.shared.stats.sent.get() == 1);
-        let conn = server.shared.conns.lock().values().next().unwrap().clone();
+        let conn = server.shared.clients.conns.lock().values().next().unwrap().clone();
         for (scheme, code, count) in [("digest", 0, 2), ("unknown", -115, 3)] {
             assert_eq!(client.ask(&Op::auth(scheme, "me:secret")).err, code);
             let (stats, all) = (conn.outbox.peek().stats, &server.shared.stats);

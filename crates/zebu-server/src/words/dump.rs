@@ -245,8 +245,8 @@ mod tests {
         let mut secure = connect(server.secure_client_address().unwrap());
         tls.connect_blocking(&mut secure, &["zoo1".to_owned()]).unwrap();
         let shared = &server.shared;
-        until("both are connected", || shared.conns.lock().len() == 2);
-        let conns: Vec<Arc<Conn>> = shared.conns.lock().values().cloned().collect();
+        until("both are connected", || shared.clients.conns.lock().len() == 2);
+        let conns: Vec<Arc<Conn>> = shared.clients.conns.lock().values().cloned().collect();
         for asker in &conns {
             let mut out = String::new();
             dump_connections(shared, asker, shared.clock.now(), &mut out);

@@ -22,7 +22,7 @@ pub(crate) fn directory_sizes(shared: &Shared) -> [u64; 2] {
 /// Answers `conf` with the configuration. Source: `ZooKeeperServer.dumpConf`.
 pub(super) fn configuration(shared: &Shared) -> String {
     let config = &shared.config;
-    let addresses = shared.client_addresses.get().copied().unwrap_or_default();
+    let addresses = shared.clients.addresses.get().copied().unwrap_or_default();
     let [plain, secure] = addresses.map(|address| address.map_or(-1, |address| i32::from(address.port())));
     let [data, log] = directories(shared);
     let mut out = String::new();
@@ -57,7 +57,7 @@ pub(super) fn configuration(shared: &Shared) -> String {
     line("initLimit", &ensemble.init_limit_ticks.map_or(0, NonZeroU32::get));
     line("syncLimit", &ensemble.sync_limit_ticks.map_or(0, NonZeroU32::get));
     line("electionAlg", &3);
-    let membership = shared.membership.read().clone();
+    let membership = shared.ensemble.membership.read().clone();
     let own = membership.config.members.get(&sid);
     let ports = |port: fn(&MemberAddress) -> u16| {
         let addresses = own.iter().flat_map(|member| &member.addresses);

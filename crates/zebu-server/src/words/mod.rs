@@ -162,13 +162,13 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
     tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "answered a four-letter word");
     shared.stats.sent.add(1);
     // Copy a long reply to the outbox in chunks, to avoid holding two full copies in memory.
-    for piece in shared.words.unsent.keep(answer.into()) {
+    for piece in shared.clients.words.unsent.keep(answer.into()) {
         let Ok(piece) = piece else {
             return conn.close(Close::Now);
         };
         conn.outbox.lock().rope.put(&piece);
         loop {
-            match conn.outbox.flush(&shared.limits) {
+            match conn.outbox.flush(&shared.clients.limits) {
                 Flushed::Done => break,
                 Flushed::Broken => return conn.close(Close::Now),
                 Flushed::Blocked => {}
@@ -218,7 +218,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     if let Some(refusal) = refusal(word, &shared.config.four_letter_words, shared.serves_clients()) {
         return Some(refusal);
     }
-    let desk = &shared.words;
+    let desk = &shared.clients.words;
     Some(match word {
         Word::Ruok => "imok".into(),
         Word::Isro if !shared.serves_clients() => "null".into(),
@@ -230,7 +230,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
         Word::Srst => {
             // `srst` also resets the proposal statistics. The equivalent admin server command does not reset them.
             if shared.role() == ServerRole::Leader {
-                shared.leader_stats.reset_proposals();
+                shared.ensemble.leader_stats.reset_proposals();
             }
             overview::reset(shared)
         }

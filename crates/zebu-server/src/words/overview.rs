@@ -43,7 +43,7 @@ fn head(shared: &Shared, out: &mut String) {
 fn numbers(shared: &Shared, out: &mut String) {
     let stats = &shared.stats;
     let latency = stats.latency();
-    let connections = shared.conns.lock().len();
+    let connections = shared.clients.conns.lock().len();
     let (zxid, nodes) = {
         let replica = shared.replica.read();
         (replica.reported_zxid(), node_count(replica.tree()))
@@ -56,11 +56,11 @@ fn numbers(shared: &Shared, out: &mut String) {
         latency.max,
         stats.received.get(),
         stats.sent.get(),
-        shared.limits.outstanding(),
+        shared.clients.limits.outstanding(),
         shared.role(),
     );
     if shared.role() == ServerRole::Leader {
-        let Sizes { last, min, max } = shared.leader_stats.proposals();
+        let Sizes { last, min, max } = shared.ensemble.leader_stats.proposals();
         let _ = writeln!(out, "Proposal sizes last/min/max: {last}/{min}/{max}");
     }
 }
@@ -74,7 +74,7 @@ pub(crate) fn node_count(tree: &zebu_tree::Tree) -> usize {
 /// Answers `srst`, which resets the server's counters. Source: `StatResetCommand`.
 pub(crate) fn reset(shared: &Shared) -> String {
     shared.stats.reset();
-    let divergences = shared.leader_stats.divergences.load(Ordering::Relaxed);
+    let divergences = shared.ensemble.leader_stats.divergences.load(Ordering::Relaxed);
     let before = &shared.stats.ensemble.divergences_before;
     before.store(divergences, Ordering::Relaxed);
     shared.watches.0.lock().reset_fired();
@@ -92,12 +92,12 @@ pub(super) fn digests(shared: &Shared) -> String {
 
 /// Answers `gtmk` with the trace mask.
 pub(crate) fn trace_mask(shared: &Shared) -> String {
-    shared.trace_mask.load(Ordering::Relaxed).to_string()
+    shared.clients.trace_mask.load(Ordering::Relaxed).to_string()
 }
 
 /// Answers `stmk`, which sets the trace mask.
 pub(crate) fn set_trace_mask(shared: &Shared, mask: i64) -> String {
-    shared.trace_mask.store(mask, Ordering::Relaxed);
+    shared.clients.trace_mask.store(mask, Ordering::Relaxed);
     mask.to_string()
 }
 
@@ -128,11 +128,11 @@ mod tests {
             let line = format!("\nzk_digest_mismatches_count\t{count}\n");
             crate::metrics::mntr(shared).contains(&line)
         };
-        shared.leader_stats.divergences.store(3, Ordering::Relaxed);
+        shared.ensemble.leader_stats.divergences.store(3, Ordering::Relaxed);
         assert!(reports(3));
         reset(shared);
         assert!(reports(0));
-        shared.leader_stats.divergences.store(4, Ordering::Relaxed);
+        shared.ensemble.leader_stats.divergences.store(4, Ordering::Relaxed);
         assert!(reports(1));
     }
 }

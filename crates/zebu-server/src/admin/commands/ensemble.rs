@@ -14,7 +14,7 @@ use crate::shared::{ServerRole, Shared};
 fn leader_id(shared: &Shared) -> Sid {
     match shared.role() {
         ServerRole::Leader => shared.config.server_id.unwrap_or_default(),
-        _ => Sid(shared.leader_stats.master.load(Ordering::Relaxed)),
+        _ => Sid(shared.ensemble.leader_stats.master.load(Ordering::Relaxed)),
     }
 }
 
@@ -24,7 +24,7 @@ pub(super) fn leader(shared: &Shared) -> Fields {
         return fields([("error", "server is not initialized".into())]);
     }
     let id = leader_id(shared);
-    let membership = shared.membership.read().config.clone();
+    let membership = shared.ensemble.membership.read().config.clone();
     // If this server is an observer and `observerMasterPort` is set, report only the leader's first address. This
     // matches Java ZooKeeper, where such an observer knows only one address per server.
     let addresses_max = match shared.role() {
@@ -49,7 +49,7 @@ pub(super) fn leader(shared: &Shared) -> Fields {
 /// Source: `Commands.SyncedObserverConsCommand`, `LearnerHandler.getLearnerHandlerInfo`.
 pub(super) fn observers(shared: &Shared) -> Fields {
     let has_observers = matches!(shared.role(), ServerRole::Leader | ServerRole::Follower);
-    let observers = shared.leader_stats.observers.lock().clone();
+    let observers = shared.ensemble.leader_stats.observers.lock().clone();
     let links = observers.iter().filter(|_| has_observers);
     let links: Vec<_> = links.filter_map(|(sid, link)| Some((sid, link.upgrade()?))).collect();
     let described = links.iter().map(|(sid, link)| {
@@ -77,7 +77,7 @@ pub(super) fn observers(shared: &Shared) -> Fields {
 
 /// Resets the packet counters that are shown in the list of observers.
 pub(super) fn reset_observers(shared: &Shared) -> Fields {
-    let observers = shared.leader_stats.observers.lock().clone();
+    let observers = shared.ensemble.leader_stats.observers.lock().clone();
     for link in observers.iter().filter_map(|(_, link)| link.upgrade()) {
         link.reset_traffic();
     }
@@ -102,7 +102,7 @@ pub(super) fn voting_view(shared: &Shared) -> Fields {
             ("learner_type", member.role.name().into()),
         ])
     };
-    let membership = shared.membership.read().config.clone();
+    let membership = shared.ensemble.membership.read().config.clone();
     let voters = membership.participants().filter(|_| shared.config.is_distributed());
     let voters = voters.map(|(sid, member)| (sid.to_string(), view(member)));
     fields([("current_config", Json::Object(voters.collect()))])
@@ -115,10 +115,10 @@ pub(super) fn zab_state(shared: &Shared) -> Fields {
         return fields([("voting", false.into()), ("zabstate", "".into())]);
     }
     let sid = shared.config.server_id.unwrap_or_default();
-    let membership = shared.membership.read().config.clone();
+    let membership = shared.ensemble.membership.read().config.clone();
     let own = membership.members.get(&sid);
     let addresses = own.map(|member| &member.addresses[..]).unwrap_or_default();
-    let client = shared.client_addresses.get().copied().unwrap_or_default();
+    let client = shared.clients.addresses.get().copied().unwrap_or_default();
     let client = client[0].or(client[1]).map(|address| address.to_string());
     let zxid = shared.replica.read().reported_zxid();
     fields([

@@ -234,7 +234,7 @@ fn auditor(shared: &Shared, command: &Command, request: &Request, ids: &[Id]) ->
 /// Logs the address of a caller whose command was refused, so that operators can notice attempts with a wrong password.
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
-    if shared.client_faults.remember(peer.ip(), error, Instant::now()) {
+    if shared.clients.faults.remember(peer.ip(), error, Instant::now()) {
         tracing::warn!(%peer, command, error, "admin command refused; repetitions are logged at level debug");
     } else {
         tracing::debug!(%peer, command, error, "admin command refused");
@@ -288,7 +288,7 @@ fn check_access(
 
 /// Runs a command. Returns `None` if the server is stopping.
 async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Request) -> Option<Answer> {
-    let desk = &shared.words;
+    let desk = &shared.clients.words;
     // Commands that return long lists collect and format them on a separate thread, so that the HTTP thread stays free
     // to answer health probes.
     let name = command.names[0];

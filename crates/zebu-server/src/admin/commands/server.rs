@@ -14,7 +14,7 @@ use crate::words::{environment, files, overview};
 
 pub(super) fn configuration(shared: &Shared) -> Fields {
     let config = &shared.config;
-    let [plain, _] = shared.client_addresses.get().copied().unwrap_or_default();
+    let [plain, _] = shared.clients.addresses.get().copied().unwrap_or_default();
     let [data, log] = files::directories(shared).map(|directory| directory.display().to_string());
     let server_id = match config.is_distributed() {
         true => config.server_id.unwrap_or_default().0,
@@ -67,7 +67,7 @@ pub(super) fn system_properties(_: &Shared) -> Fields {
 }
 
 pub(super) fn trace_mask(shared: &Shared) -> Fields {
-    fields([("tracemask", shared.trace_mask.load(Ordering::Relaxed).into())])
+    fields([("tracemask", shared.clients.trace_mask.load(Ordering::Relaxed).into())])
 }
 
 /// Source: `Commands.SetTraceMaskCommand`.
@@ -101,7 +101,12 @@ pub(super) fn is_read_only(shared: &Shared) -> Fields {
 
 /// Returns the newest snapshot's zxid and timestamp.
 pub(super) fn last_snapshot(shared: &Shared) -> Fields {
-    let newest = shared.store.snapshots().ok().and_then(|files| files.into_iter().next());
+    let newest = shared
+        .storage
+        .store
+        .snapshots()
+        .ok()
+        .and_then(|files| files.into_iter().next());
     let modified = newest.as_ref().and_then(|file| {
         let modified = std::fs::metadata(&file.path).ok()?.modified().ok()?;
         Some(modified.duration_since(UNIX_EPOCH).ok()?.as_secs())
@@ -178,7 +183,7 @@ pub(super) fn statistics(shared: &Shared) -> Fields {
         ("client_response", responses),
     ]);
     if shared.role() == ServerRole::Leader {
-        let Sizes { last, min, max } = shared.leader_stats.proposals();
+        let Sizes { last, min, max } = shared.ensemble.leader_stats.proposals();
         all.extend(fields([("proposal_stats", buffer_sizes(last, min, max))]));
     }
     all.extend(fields([("node_count", nodes.into())]));

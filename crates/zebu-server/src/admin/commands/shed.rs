@@ -27,7 +27,7 @@ pub(super) async fn shed(shared: &Arc<Shared>, mut request: Request) -> Option<A
         Ok(percentage) => percentage,
         Err(error) => return Some(Answer::failure(StatusCode::BAD_REQUEST, error)),
     };
-    let turn = wait_for_turn(&shared.words.listings).await?;
+    let turn = wait_for_turn(&shared.clients.words.listings).await?;
     let count = on_another_thread(turn, shared, move |shared| close(shared, percentage)).await?;
     tracing::info!(
         count,

@@ -39,7 +39,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         All,
         "Requests that were received and are not answered yet",
-        |view| some(view.shared.limits.outstanding()),
+        |view| some(view.shared.clients.limits.outstanding()),
     ),
     gauge(
         "znode_count",
@@ -53,7 +53,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         All,
         "Sessions that all members know",
-        |view| some(view.shared.sessions.load(Ordering::Relaxed)),
+        |view| some(view.shared.clients.sessions.load(Ordering::Relaxed)),
     ),
     gauge(
         "non_mtls_remote_conn_count",
@@ -110,7 +110,7 @@ pub(super) static ROWS: &[Metric] = &[
         All,
         "Probability with which the connection throttle refuses a new connection",
         |view| {
-            let probability = view.shared.connection_throttle.drop_probability();
+            let probability = view.shared.clients.connection_throttle.drop_probability();
             Some(Number::Decimal(probability))
         },
     ),
@@ -191,7 +191,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         All,
         "Sessions that only this server knows",
-        |view| some(view.shared.local_sessions.load(Ordering::Relaxed)),
+        |view| some(view.shared.clients.local_sessions.load(Ordering::Relaxed)),
     ),
     gauge(
         "uptime",
@@ -236,7 +236,7 @@ pub(super) static ROWS: &[Metric] = &[
         Count,
         Members,
         "Voters in the list of servers, running or not",
-        |view| some(view.shared.membership.read().config.participants().count()),
+        |view| some(view.shared.ensemble.membership.read().config.participants().count()),
     ),
     row(
         "quota_bytes_limit_per_namespace",

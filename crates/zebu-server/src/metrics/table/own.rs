@@ -117,7 +117,7 @@ pub(super) static ZEBU: &[Metric] = &[
         Bytes,
         All,
         "Free disk space for the data directories",
-        |view| view.shared.disk_room.free_bytes().map(Number::from),
+        |view| view.shared.storage.disk_room.free_bytes().map(Number::from),
     ),
     gauge(
         "disk_is_nearly_full",
@@ -125,8 +125,8 @@ pub(super) static ZEBU: &[Metric] = &[
         All,
         "1 if this server refuses writes for lack of disk space; otherwise 0",
         |view| {
-            view.shared.disk_room.free_bytes()?;
-            Some(Number::from(u64::from(view.shared.disk_room.is_low())))
+            view.shared.storage.disk_room.free_bytes()?;
+            Some(Number::from(u64::from(view.shared.storage.disk_room.is_low())))
         },
     ),
     gauge(
