@@ -14,6 +14,8 @@ use crate::listeners;
 use crate::shared::Shared;
 use crate::thread::PanicGuard;
 
+const LOG_TARGET: &str = "zebu_server::acceptor";
+
 /// Interval between attempts to open a client port that is in use.
 const CLIENT_PORT_AGAIN: Duration = Duration::from_secs(1);
 
@@ -40,7 +42,7 @@ impl Acceptor {
         let mut listener = match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => listener,
             Err(error) => {
-                tracing::error!(%error, "cannot accept connections on the client port");
+                tracing::error!(target: LOG_TARGET, %error, "cannot accept connections on the client port");
                 return;
             }
         };
@@ -66,7 +68,7 @@ impl Acceptor {
                 Ok((socket, peer)) => {
                     let peer = listeners::canonical(peer);
                     let place = if descriptors.are_short(&socket) {
-                        tracing::warn!(%peer, "connection closed: too many open files (ulimit -n)");
+                        tracing::warn!(target: LOG_TARGET, %peer, "connection closed: too many open files (ulimit -n)");
                         None
                     } else {
                         self.admission.admit(&self.shared.config.limits, peer)
@@ -79,7 +81,7 @@ impl Acceptor {
                 Err(error) => {
                     // If `accept` fails, the process has usually run out of file descriptors. Wait briefly for other
                     // connections to close.
-                    tracing::warn!(%error, "could not accept a connection");
+                    tracing::warn!(target: LOG_TARGET, %error, "could not accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
@@ -120,14 +122,14 @@ impl Acceptor {
             match bound {
                 Ok(listener) => {
                     self.shared.clients.open_ports.lock()[0] = listener.local_addr().ok();
-                    tracing::info!(port = wanted.port, "the client port has moved");
+                    tracing::info!(target: LOG_TARGET, port = wanted.port, "the client port has moved");
                     return listener;
                 }
                 // Close the old listening socket and retry. The old socket may have caused the error, because a port
                 // cannot be bound on the wildcard address and on a specific address at the same time.
                 Err(_) if old.take().is_some() => continue,
                 Err(error) if !is_logged => {
-                    tracing::error!(%error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");
+                    tracing::error!(target: LOG_TARGET, %error, "the new client port cannot be opened; retrying every second, and no new clients are served until then");
                     is_logged = true;
                 }
                 Err(_) => {}

@@ -10,6 +10,8 @@ use parking_lot::Mutex;
 
 use crate::config::Limits;
 
+const LOG_TARGET: &str = "zebu_server::admission";
+
 /// Number of file descriptors reserved for files. The server needs about a dozen for the current and next transaction
 /// log files, a snapshot, the data and log directories, and the small files in those directories. In addition, each
 /// four-letter command may have one file open at a time.
@@ -52,10 +54,10 @@ impl Admission {
         match self.count_in(limits, peer.ip()) {
             Ok(place) => return Some(place),
             Err(OverLimit::All(limit)) => {
-                tracing::warn!(%peer, limit, "connection closed: too many connections (maxCnxns)");
+                tracing::warn!(target: LOG_TARGET, %peer, limit, "connection closed: too many connections (maxCnxns)");
             }
             Err(OverLimit::Address(limit)) => {
-                tracing::warn!(%peer, limit, "connection closed: too many connections from this address (maxClientCnxns; 0 means no limit)");
+                tracing::warn!(target: LOG_TARGET, %peer, limit, "connection closed: too many connections from this address (maxClientCnxns; 0 means no limit)");
             }
         }
         None

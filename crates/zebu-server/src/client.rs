@@ -26,6 +26,8 @@ use crate::shared::Shared;
 use crate::thread::PanicGuard;
 use crate::{handshake, words};
 
+const LOG_TARGET: &str = "zebu_server::client";
+
 /// Size of the read buffer, and therefore of the largest socket read, in bytes. All connections on a thread can share
 /// this buffer, because the thread reads from one connection at a time.
 const READ_BYTES: usize = 128 << 10;
@@ -518,7 +520,7 @@ fn decrypt(records: &Mutex<Records>, wire: &[u8], conn: &Conn, incoming: &mut In
         let has_ended = records.has_ended();
         drop(records);
         if let Err(error) = result {
-            tracing::debug!(peer = %conn.peer, %error, "connection closed: invalid TLS record");
+            tracing::debug!(target: LOG_TARGET, peer = %conn.peer, %error, "connection closed: invalid TLS record");
             return Some(incoming.lost());
         }
         match plain.as_slice() {

@@ -14,6 +14,8 @@ use zebu_node::{DiskState, Room, Shortage, Volume};
 
 use crate::config::{Config, SnapshotCompression};
 
+const LOG_TARGET: &str = "zebu_server::disk_room";
+
 /// A thread that is about to write measures again if the last measurement is older than this. Other programs can fill
 /// the volume at any time.
 const FRESH: Duration = Duration::from_millis(2);
@@ -338,14 +340,18 @@ impl DiskRoom {
         };
         let (free_bytes, reserve_bytes) = (volume.free, volume.reserve);
         match shortage {
-            Shortage::None | Shortage::Memory => tracing::info!("the disk has room again: clients can write"),
+            Shortage::None | Shortage::Memory => {
+                tracing::info!(target: LOG_TARGET, "the disk has room again: clients can write")
+            }
             Shortage::Disk => tracing::error!(
+                target: LOG_TARGET,
                 %dir,
                 free_bytes,
                 reserve_bytes,
                 "the disk is nearly full: clients can read and delete, but other writes are refused unless a quorum of other servers has room; free space, for example with `zebu purge` (diskReserveInKb)"
             ),
             Shortage::Exhausted => tracing::error!(
+                target: LOG_TARGET,
                 %dir,
                 free_bytes,
                 "the disk is full: this server cannot log deletes or new sessions either, and waits; free space, for example with `zebu purge`"

@@ -20,6 +20,8 @@ use crate::gate;
 use crate::shared::Shared;
 use crate::thread::PanicGuard;
 
+const LOG_TARGET: &str = "zebu_server::greeting";
+
 /// How long a client has to start the TLS handshake. It then has the same time again to complete it. Source: Netty's
 /// `SslHandler`.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,7 +137,7 @@ impl Port {
             // Treat an incomplete TLS record header as TLS, because no plain-text request starts with those bytes.
             Ok(Ok(bytes)) => Some(looks_like_tls(&first[..bytes]).unwrap_or(true)),
             Err(_late) => {
-                tracing::debug!(%peer, "connection closed: the handshake timed out");
+                tracing::debug!(target: LOG_TARGET, %peer, "connection closed: the handshake timed out");
                 self.shared.stats.connections.sessionless_expired.add(1);
                 None
             }

@@ -15,6 +15,8 @@ use crate::requests::{Flow, Handled};
 use crate::shared::Shared;
 use crate::words::Word;
 
+const LOG_TARGET: &str = "zebu_server::handshake";
+
 /// Maximum size of a connection's first frame. The frame is normally 45 bytes long, and no valid client sends a much
 /// larger one.
 const CONNECT_BYTES_MAX: usize = 8 << 10;
@@ -40,7 +42,7 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         }
         _ => {
             let len = i32::from_be_bytes(*first);
-            tracing::debug!(peer = %conn.peer, len, "connection closed: the first frame is not a handshake");
+            tracing::debug!(target: LOG_TARGET, peer = %conn.peer, len, "connection closed: the first frame is not a handshake");
             return (0, Flow::Closed);
         }
     };
@@ -48,7 +50,7 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         return (0, Flow::Read);
     };
     let Ok(request) = ConnectRequest::decode(frame) else {
-        tracing::debug!(peer = %conn.peer, "connection closed: invalid handshake");
+        tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: invalid handshake");
         return (0, Flow::Closed);
     };
     let wanted = match request.session {
@@ -95,11 +97,11 @@ fn report_if_ahead(shared: &Shared, conn: &ConnHandle, seen: Zxid) {
     let is_locked_out = !shared.config.is_distributed() || ahead.lasting(own, now).is_some();
     let fault = if is_locked_out { "locked out" } else { "ahead" };
     if !shared.clients.faults.remember(peer.ip(), fault, Instant::now()) {
-        tracing::debug!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+        tracing::debug!(target: LOG_TARGET, %peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
     } else if is_locked_out {
-        tracing::warn!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+        tracing::warn!(target: LOG_TARGET, %peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
     } else {
-        tracing::info!(%peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
+        tracing::info!(target: LOG_TARGET, %peer, client_zxid = %seen, server_zxid = %own, "{TEXT}");
     }
 }
 
@@ -111,7 +113,7 @@ fn admit(shared: &Shared, conn: &ConnHandle, wanted: Wanted) -> bool {
     let now = shared.clock.mono();
     let Some(deficit) = shared.clients.connection_throttle.admit(wanted, now) else {
         stats.connections.rejected.add(1);
-        tracing::debug!(peer = %conn.peer, "connection closed: too many new connections per second (connection_throttle_tokens)");
+        tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: too many new connections per second (connection_throttle_tokens)");
         return false;
     };
     stats.connections.requests.add(1);

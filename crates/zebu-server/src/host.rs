@@ -17,6 +17,8 @@ use crate::restore::{RestoreNotice, RestoreSteps};
 use crate::shared::Shared;
 use crate::snapshots::{self, Snapshots};
 
+const LOG_TARGET: &str = "zebu_server::node_thread";
+
 /// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, the mismatch
 /// is detected again after every transaction, which would otherwise flood the log.
 const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
@@ -93,7 +95,7 @@ impl ServerHost {
                 .begin(replica.tree_mut(), generation, [count, log_bytes], request)
         };
         if !is_begun {
-            tracing::warn!("snapshot skipped: two earlier snapshots are still pending");
+            tracing::warn!(target: LOG_TARGET, "snapshot skipped: two earlier snapshots are still pending");
         }
     }
 
@@ -115,6 +117,7 @@ impl ServerHost {
         };
         self.next_divergence_log = now.plus(DIVERGENCE_LOG_INTERVAL_MS);
         tracing::error!(
+            target: LOG_TARGET,
             zxid = %last.zxid,
             expected = %format_args!("{:x}", last.expected),
             found = %format_args!("{:x}", last.found),
@@ -231,7 +234,7 @@ impl Host for ServerHost {
 
     fn expired(&mut self, expired: Expired) {
         let Expired { session, timeout_ms } = expired;
-        tracing::info!(%session, timeout_ms, "session expired");
+        tracing::info!(target: LOG_TARGET, %session, timeout_ms, "session expired");
         self.shared.stats.sessions_expired.add(1);
     }
 }
@@ -242,6 +245,7 @@ fn warn_of_odd_nodes(tree: &Tree) {
     let hidden = tree.hidden_ttl_nodes();
     if hidden > 0 {
         tracing::error!(
+            target: LOG_TARGET,
             nodes = hidden,
             "the tree has nodes with a time to live, but extendedTypesEnabled is off (or emulate353TTLNodes, for nodes created by release 3.5.3); they look like ephemeral nodes and do not expire. Enable the setting on all servers: Java servers without it delete these nodes"
         );
@@ -249,6 +253,7 @@ fn warn_of_odd_nodes(tree: &Tree) {
     let closed = tree.nodes_with_unknown_acl();
     if closed > 0 {
         tracing::warn!(
+            target: LOG_TARGET,
             nodes = closed,
             "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; in an ensemble the leader resends the ACLs, but on a standalone server they are lost"
         );

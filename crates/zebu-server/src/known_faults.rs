@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
+const LOG_TARGET: &str = "zebu_server::known_faults";
+
 /// Minimum time between two log messages for the same error from the same address.
 const QUIET: Duration = Duration::from_secs(3600);
 /// Maximum number of recently logged errors to remember. At this limit, new errors are suppressed as if they were
@@ -39,9 +41,9 @@ impl KnownFaults {
     /// case it is logged at `debug` level.
     pub(crate) fn refused(&self, peer: SocketAddr, cause: &str) {
         if self.remember(peer.ip(), cause.to_owned(), Instant::now()) {
-            tracing::warn!(%peer, cause, "connection refused; repetitions are logged at level debug");
+            tracing::warn!(target: LOG_TARGET, %peer, cause, "connection refused; repetitions are logged at level debug");
         } else {
-            tracing::debug!(%peer, cause, "connection refused");
+            tracing::debug!(target: LOG_TARGET, %peer, cause, "connection refused");
         }
     }
 }

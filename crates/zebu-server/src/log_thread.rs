@@ -17,6 +17,8 @@ use crate::shared::Shared;
 use crate::stats::Collected;
 use crate::thread::guarded;
 
+const LOG_TARGET: &str = "zebu_server::log_thread";
+
 /// How often a batch that does not fit checks the disk again.
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -167,6 +169,7 @@ fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -
                 log.slow_flushes.add(1);
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 tracing::warn!(
+                    target: LOG_TARGET,
                     elapsed_ms,
                     txns = batch.len(),
                     "slow write to the transaction log; writes are waiting for the disk"

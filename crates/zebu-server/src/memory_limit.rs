@@ -9,6 +9,8 @@ use zebu_node::{MemoryShares, MemoryUse};
 use crate::config::Config;
 use crate::procfs::{anonymous_bytes, control_group_bytes};
 
+const LOG_TARGET: &str = "zebu_server::memory_limit";
+
 /// Part of `ulimit -d` that is set aside for the stacks of threads, which count in full even if they are not used.
 const STACKS_BYTES: u64 = 32 << 20;
 /// The process is measured whenever the tree has grown by this much, because a fast writer outruns any interval.
@@ -56,6 +58,7 @@ impl MemoryLimit {
         let shares = limit.map_or(MemoryShares::UNLIMITED, |limit| MemoryShares::of(limit.usable));
         if let Some(Limit { bytes, source, .. }) = limit {
             tracing::info!(
+                target: LOG_TARGET,
                 limit_bytes = bytes,
                 source,
                 data_bytes_max = shares.data_bytes(),
@@ -141,8 +144,10 @@ impl MemoryLimit {
         state.logged = (state.level, Some(Instant::now()));
         drop(state);
         match self.warning() {
-            Some(warning) => tracing::warn!(source, "{warning}: delete nodes, use fewer watches, or raise the limit"),
-            None => tracing::info!("there is enough memory again"),
+            Some(warning) => {
+                tracing::warn!(target: LOG_TARGET, source, "{warning}: delete nodes, use fewer watches, or raise the limit")
+            }
+            None => tracing::info!(target: LOG_TARGET, "there is enough memory again"),
         }
     }
 }

@@ -15,6 +15,8 @@ use crate::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
 use crate::host::ServerHost;
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::node_thread";
+
 /// Minimum process pause that triggers a warning, in milliseconds.
 const PAUSE_MS: u64 = 1000;
 /// Minimum pause recorded in the statistics, in milliseconds. Shorter pauses happen all the time on a busy machine.
@@ -244,6 +246,7 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
 fn warn_after_pause(late_ms: u64) {
     if late_ms >= PAUSE_MS {
         tracing::warn!(
+            target: LOG_TARGET,
             late_ms,
             "this process did not run: it was paused or starved of CPU, or the machine was suspended; its connections to servers and clients may have timed out"
         );

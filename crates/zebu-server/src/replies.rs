@@ -20,6 +20,8 @@ use crate::shared::Shared;
 use crate::slow::SlowRequests;
 use crate::stats::{Reading, Replies as ReplyStats, Run};
 
+const LOG_TARGET: &str = "zebu_server::replies";
+
 /// Maximum number of connections that the node thread writes to after each batch of events. The remaining connections
 /// are served in later iterations of the event loop.
 ///
@@ -363,7 +365,7 @@ impl Replies {
             self.shared.stats.requests.unanswered.add(unanswered);
         }
         for peer in self.hopeless.drain(..) {
-            tracing::warn!(%peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
+            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
         }
         for at in 0..WRITTEN_AT_ONCE_MAX {
             // Take connections alternately from the back and the front of the queue. This way, new replies are sent

@@ -17,6 +17,8 @@ use crate::activity::{self, Activity, Busy};
 use crate::procfs::{Task, tasks};
 use crate::shared::{ServerRole, Shared};
 
+const LOG_TARGET: &str = "zebu_server::report";
+
 /// How long the report waits for a lock.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(50);
 
@@ -29,7 +31,7 @@ pub fn log_threads() {
     let _reporting = activity::during(Activity::Report);
     let busy = activity::all();
     if busy.is_none() {
-        tracing::info!("cannot report thread activity: the thread list is locked");
+        tracing::info!(target: LOG_TARGET, "cannot report thread activity: the thread list is locked");
     }
     let busy = busy.unwrap_or_default();
     let tasks = tasks();
@@ -46,6 +48,7 @@ pub fn log_threads() {
 fn log_thread(task: Option<&Task>, known: Option<&Busy>) {
     let name = known.map(|known| &known.name).filter(|name| !name.is_empty());
     tracing::info!(
+        target: LOG_TARGET,
         name = name.or(task.map(|task| &task.name)),
         doing = known.map(|known| known.activity),
         for_ms = known.and_then(|known| known.for_ms),
@@ -66,6 +69,7 @@ pub(crate) fn log_server(shared: &Shared) {
     let connections = shared.clients.conns.try_lock_for(LOCK_TIMEOUT).map(|conns| conns.len());
     let role = shared.role();
     tracing::info!(
+        target: LOG_TARGET,
         %role,
         role_for_ms = shared.role_for_ms(),
         last_zxid = %or_held(last_zxid),
@@ -80,6 +84,7 @@ pub(crate) fn log_server(shared: &Shared) {
     }
     let held = shared.clients.limits.held();
     tracing::info!(
+        target: LOG_TARGET,
         events_for_the_node = %or_held(shared.queue.waiting(LOCK_TIMEOUT)),
         requests = held.requests,
         request_bytes = held.request_bytes,
@@ -99,12 +104,14 @@ pub(crate) fn log_server(shared: &Shared) {
         None => ("held".to_owned(), None),
     };
     tracing::info!(
+        target: LOG_TARGET,
         file,
         offset,
         bytes_since_start = shared.storage.log_bytes.load(Ordering::Relaxed),
         "durable end of the transaction log"
     );
     tracing::info!(
+        target: LOG_TARGET,
         tree = lock_state(&shared.replica),
         watches = mutex_state(&shared.watches.0),
         connections = mutex_state(&shared.clients.conns),
@@ -135,6 +142,7 @@ fn log_ensemble(shared: &Shared, role: ServerRole) {
         Some(ids(others.filter(|sid| reached.contains(sid) == is_reached)))
     };
     tracing::info!(
+        target: LOG_TARGET,
         sid = own.0,
         learns_from = leader,
         learners = is_leader.then(|| count(&stats.learners)),

@@ -21,6 +21,8 @@ mod authentication;
 mod tally;
 mod throttled;
 
+const LOG_TARGET: &str = "zebu_server::requests";
+
 /// Maximum number of requests that a connection answers before it releases its read lock on the tree. The limit keeps
 /// writers from waiting long.
 const READS_PER_LOCK: usize = 256;
@@ -239,7 +241,7 @@ impl Turn<'_> {
             Ok(None) if self.admit_size(announced_bytes(bytes)) => return (0, Flow::Read),
             Ok(None) => return (0, Flow::Closed),
             Err(len) => {
-                tracing::warn!(peer = %self.conn.peer, session = %self.session, len, limit = self.shared.clients.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
+                tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, len, limit = self.shared.clients.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
                 self.submit();
                 return (0, Flow::Closed);
             }
@@ -504,7 +506,7 @@ impl Turn<'_> {
     }
 
     fn reject_large(&self, bytes: usize) {
-        tracing::warn!(peer = %self.conn.peer, session = %self.session, bytes, "connection closed: too many bytes of large requests in flight (largeRequestMaxBytes)");
+        tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, bytes, "connection closed: too many bytes of large requests in flight (largeRequestMaxBytes)");
         self.shared.stats.requests.large_rejected.add(1);
     }
 

@@ -12,6 +12,8 @@ use crate::leftovers;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
+const LOG_TARGET: &str = "zebu_server::room_thread";
+
 /// Interval between measurements while there is plenty of room.
 const RELAXED: Duration = Duration::from_secs(1);
 /// Interval between measurements near a limit.
@@ -129,6 +131,7 @@ fn purge(shared: &Shared, retain: u64) {
         Ok(purged) if purged.paths.is_empty() => {}
         Ok(purged) => {
             tracing::info!(
+                target: LOG_TARGET,
                 files = purged.paths.len(),
                 bytes = purged.bytes,
                 retain,
@@ -136,7 +139,9 @@ fn purge(shared: &Shared, retain: u64) {
             );
         }
         // Keep the server running: leftover old files are harmless.
-        Err(error) => tracing::warn!(%error, "old snapshots and logs could not be deleted; the next purge tries again"),
+        Err(error) => {
+            tracing::warn!(target: LOG_TARGET, %error, "old snapshots and logs could not be deleted; the next purge tries again")
+        }
     }
 }
 

@@ -7,6 +7,8 @@ use zebu_sasl::{JaasError, JaasFile, KerberosSettings, NameRules, ServerLogin, S
 use crate::config::{Config, Kerberos, Sasl};
 use crate::start_error::StartError;
 
+const LOG_TARGET: &str = "zebu_server::sasl";
+
 /// Returns the users who may authenticate as clients, or `None` if there is no JAAS file or it has no section for
 /// clients.
 ///
@@ -28,7 +30,7 @@ pub(crate) fn login_of_clients(config: &Config) -> Result<Option<ServerLogin>, S
         if config.ensemble.sasl.enabled {
             return Ok(None);
         }
-        tracing::warn!(file = %path.display(), section = %name, "clients cannot use SASL: the JAAS file has no such section (sasl.serverconfig)");
+        tracing::warn!(target: LOG_TARGET, file = %path.display(), section = %name, "clients cannot use SASL: the JAAS file has no such section (sasl.serverconfig)");
         return Ok(None);
     };
     let settings = kerberos_settings(kerberos);

@@ -34,6 +34,8 @@ use crate::stats::QuotaRefusals;
 use crate::thread::guarded;
 use crate::{recovery, report, sasl, worker};
 
+const LOG_TARGET: &str = "zebu_server::server";
+
 /// Time limit for remaining threads to release the data directory after the server has stopped.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -80,6 +82,7 @@ impl Server {
         let (store, dirs) = Store::open_unsynced(disk, store_options(&config))?;
         if !store.is_exclusive() {
             tracing::warn!(
+                target: LOG_TARGET,
                 data_dir = %config.data_dir.display(),
                 "the file system has no locks: make sure that no other server uses this data directory"
             );
@@ -104,15 +107,16 @@ impl Server {
         };
         let load_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         for cut in &recovered.cuts {
-            tracing::warn!(file = %cut.path.display(), offset = cut.offset, kept = ?cut.kept, "removed an incomplete record at the end of the log, left by an interrupted write; it was never acknowledged");
+            tracing::warn!(target: LOG_TARGET, file = %cut.path.display(), offset = cut.offset, kept = ?cut.kept, "removed an incomplete record at the end of the log, left by an interrupted write; it was never acknowledged");
         }
         for cut in &recovered.rejoined {
-            tracing::warn!(file = %cut.path.display(), offset = cut.offset, kept = ?cut.kept, "removed a partial record left by a full disk; the complete record follows it");
+            tracing::warn!(target: LOG_TARGET, file = %cut.path.display(), offset = cut.offset, kept = ?cut.kept, "removed a partial record left by a full disk; the complete record follows it");
         }
         for damaged in &recovered.damaged_snapshots {
-            tracing::warn!(%damaged, "skipped a damaged snapshot; the state was restored from an older one and the log");
+            tracing::warn!(target: LOG_TARGET, %damaged, "skipped a damaged snapshot; the state was restored from an older one and the log");
         }
         tracing::info!(
+            target: LOG_TARGET,
             data_dir = %config.data_dir.display(),
             zxid = %recovered.last_zxid,
             nodes = tree.node_count(),
@@ -203,7 +207,7 @@ impl Server {
         if let Some(port) = admin {
             port.serve(&server.shared, &server.console);
             if let Some(notice) = server.shared.config.console_notice() {
-                tracing::warn!("{}", notice.kind);
+                tracing::warn!(target: LOG_TARGET, "{}", notice.kind);
             }
         }
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
@@ -211,9 +215,9 @@ impl Server {
         if is_distributed {
             // Do not log "serving clients" for an ensemble member, which may still be looking for a leader. The node
             // thread logs that message once the member really is serving.
-            tracing::info!(address, secure, elapsed_ms, "the client port is open");
+            tracing::info!(target: LOG_TARGET, address, secure, elapsed_ms, "the client port is open");
         } else {
-            tracing::info!(address, secure, elapsed_ms, role = %ServerRole::Standalone, "serving clients");
+            tracing::info!(target: LOG_TARGET, address, secure, elapsed_ms, role = %ServerRole::Standalone, "serving clients");
         }
         Ok(server)
     }

@@ -37,6 +37,8 @@ use crate::snapshot_requests::SnapshotRequests;
 use crate::stats::ServerStats;
 use crate::word_turns::WordTurns;
 
+const LOG_TARGET: &str = "zebu_server::shared";
+
 /// Java ZooKeeper's default trace mask. It has no effect in zebu; the four-letter words `gtmk` and `stmk` just get and
 /// set it.
 const TRACE_MASK: i64 = 306;
@@ -365,7 +367,7 @@ impl Shared {
 
     /// Stops the server after a fatal error. No request is acknowledged afterwards.
     pub(crate) fn fail(&self, fatal: Fatal) {
-        tracing::error!("{fatal}");
+        tracing::error!(target: LOG_TARGET, "{fatal}");
         self.stats.fatal_errors.add(1);
         self.finish(Err(fatal));
     }

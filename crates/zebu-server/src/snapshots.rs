@@ -28,6 +28,8 @@ use crate::shared::Shared;
 use crate::snapshot_requests::{Asker, Request};
 use crate::thread::guarded;
 
+const LOG_TARGET: &str = "zebu_server::snapshots";
+
 /// How many bytes of node data are encoded each time the tree is locked. Encoding this much takes a few hundred
 /// microseconds.
 const PIECE_BYTES: usize = 128 << 10;
@@ -268,7 +270,7 @@ impl Snapshots {
     /// Reports that a snapshot of this size does not fit. A requested snapshot fails, and a scheduled one stays due.
     pub(crate) fn wait_for_room(&mut self, bytes: u64, request: Option<Request>) {
         if !std::mem::replace(&mut self.is_lack_logged, true) {
-            tracing::warn!(bytes, "a snapshot is due, but the disk has no room for it");
+            tracing::warn!(target: LOG_TARGET, bytes, "a snapshot is due, but the disk has no room for it");
         }
         if let Some(Request { asker, begun }) = request {
             // Ignore errors here: the client that requested the snapshot may no longer be waiting.
@@ -357,12 +359,13 @@ fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<Sn
     drop(writing);
     drop(taken);
     let Some(file) = written? else {
-        tracing::info!("snapshot abandoned: the server is stopping, its tree was replaced, or it has run out of room");
+        tracing::info!(target: LOG_TARGET, "snapshot abandoned: the server is stopping, its tree was replaced, or it has run out of room");
         return Ok(None);
     };
     let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     shared.stats.snapshot_ms.add(elapsed_ms, 1);
     tracing::info!(
+        target: LOG_TARGET,
         file = %file.path.display(),
         nodes,
         bytes = file.len,

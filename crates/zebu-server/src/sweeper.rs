@@ -18,6 +18,8 @@ use crate::{heartbeat, leftovers};
 
 mod replaced;
 
+const LOG_TARGET: &str = "zebu_server::sweeper";
+
 /// Reason for closing a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
@@ -158,14 +160,16 @@ impl Judge {
 fn report(peer: SocketAddr, fault: Fault) {
     match fault {
         Fault::Stalled => {
-            tracing::warn!(%peer, "connection closed: the client does not read its replies, and unsent replies of all clients hold too much memory");
+            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client does not read its replies, and unsent replies of all clients hold too much memory");
         }
         Fault::Unfinished => {
-            tracing::warn!(%peer, "connection closed: the client has stopped sending its request or reading its replies, and large requests of other clients wait for memory");
+            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client has stopped sending its request or reading its replies, and large requests of other clients wait for memory");
         }
-        Fault::NoSession => tracing::debug!(%peer, "connection closed: timed out before a session was established"),
+        Fault::NoSession => {
+            tracing::debug!(target: LOG_TARGET, %peer, "connection closed: timed out before a session was established")
+        }
         Fault::Silent => {
-            tracing::info!(%peer, "connection closed: nothing has arrived from the client for longer than its session's timeout");
+            tracing::info!(target: LOG_TARGET, %peer, "connection closed: nothing has arrived from the client for longer than its session's timeout");
         }
     }
 }

@@ -35,6 +35,8 @@ mod foreign;
 mod health;
 mod json;
 
+const LOG_TARGET: &str = "zebu_server::admin";
+
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// The open admin port.
@@ -73,11 +75,12 @@ impl AdminPort {
         let admin = &config.admin;
         match Self::try_open(config, thread) {
             Ok(port) => {
-                tracing::info!(address = %port.address, path = admin.command_url, "the admin port is open");
+                tracing::info!(target: LOG_TARGET, address = %port.address, path = admin.command_url, "the admin port is open");
                 Some(port)
             }
             Err(cause) => {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     address = admin.address,
                     port = admin.port,
                     cause,

@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 use super::queue;
 
+const LOG_TARGET: &str = "zebu_server::audit::file";
+
 /// Size in bytes at which the current file is renamed and a new one is started.
 const FILE_BYTES_MAX: u64 = 10 << 20;
 /// Number of old files to keep. Their names end with `.1` (newest) to `.10` (oldest).
@@ -75,7 +77,7 @@ impl AuditFile {
             // If the rename fails, keep writing to the same file: an oversized file is better than lost lines.
             Err(error) => {
                 self.bytes_max = bytes + FILE_BYTES_MAX;
-                tracing::warn!(file = %self.path.display(), %error, "cannot rename the audit log; it continues in the same file");
+                tracing::warn!(target: LOG_TARGET, file = %self.path.display(), %error, "cannot rename the audit log; it continues in the same file");
             }
         }
         Ok(())

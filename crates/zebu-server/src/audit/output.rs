@@ -7,6 +7,8 @@ use super::lines::{ERROR, INFO};
 use super::time::TIME_BYTES;
 use crate::config::Audit;
 
+const LOG_TARGET: &str = "zebu_server::audit::output";
+
 /// Minimum interval between log messages about lost audit lines.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -27,7 +29,7 @@ impl Output {
         let file = config.file.as_deref().and_then(|path| match AuditFile::open(path) {
             Ok(file) => Some(file),
             Err(error) => {
-                tracing::error!(file = %path.display(), %error, "cannot open the audit log file, so audit events go to the server log; correct auditlog.file and log.dir, or remove auditlog.file");
+                tracing::error!(target: LOG_TARGET, file = %path.display(), %error, "cannot open the audit log file, so audit events go to the server log; correct auditlog.file and log.dir, or remove auditlog.file");
                 None
             }
         });
@@ -57,6 +59,7 @@ impl Output {
             let error = file.and_then(AuditFile::error).map(tracing::field::display);
             let file = file.map(|file| tracing::field::display(file.path().display()));
             tracing::error!(
+                target: LOG_TARGET,
                 lost = std::mem::take(&mut self.lost),
                 file,
                 error,
@@ -78,9 +81,9 @@ fn first_lines(text: &[u8]) -> usize {
 fn log(line: &str) {
     let line = line.get(TIME_BYTES..).unwrap_or_default();
     if let Some(event) = line.strip_prefix(ERROR) {
-        tracing::error!("{event}");
+        tracing::error!(target: LOG_TARGET, "{event}");
     } else if let Some(event) = line.strip_prefix(INFO) {
-        tracing::info!("{event}");
+        tracing::info!(target: LOG_TARGET, "{event}");
     }
 }
 

@@ -36,6 +36,8 @@ use super::replace::{beside, remove, replace};
 use super::server::Config;
 use super::text::{Text, editable};
 
+const LOG_TARGET: &str = "zebu_server::config::dynamic_files";
+
 /// Key under which the `.dynamic.kept` file stores a copy of the member list in `zoo.cfg`. The copy lets the server
 /// detect whether an operator has since edited the list in `zoo.cfg`.
 pub(super) const REPLACED: &str = "replaced";
@@ -121,12 +123,12 @@ pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &Quorum
     match write_beside(config_file, config, list, own) {
         Err(error) if is_read_only(&error) => {
             let (file, kept_in) = (config_file.display(), kept.display());
-            tracing::warn!(%error, %file, %kept_in, "cannot write next to the configuration file; the list of servers is saved in the data directory");
+            tracing::warn!(target: LOG_TARGET, %error, %file, %kept_in, "cannot write next to the configuration file; the list of servers is saved in the data directory");
             let listed = sorted_lines(&config.ensemble.listed);
             let is_edit = |replaced: &String| *replaced != listed && listed != sorted_lines(list);
             let before_edit = replaced_by(&kept, list.version).filter(is_edit);
             if before_edit.is_some() {
-                tracing::warn!(%file, "the list of servers in the configuration file was edited, but the running members use another one; change the members with reconfig, or stop all of them before the first one starts again");
+                tracing::warn!(target: LOG_TARGET, %file, "the list of servers in the configuration file was edited, but the running members use another one; change the members with reconfig, or stop all of them before the first one starts again");
             }
             let mut text = with_version(list).into_bytes();
             properties::add(&mut text, REPLACED, &before_edit.unwrap_or(listed));

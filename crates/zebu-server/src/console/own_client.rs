@@ -19,6 +19,8 @@ use crate::accepted::{Accepted, InTurn};
 use crate::admission::{Admission, Descriptors, User};
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::console::own_client";
+
 /// Session timeout to request. The session is closed once the change has been made.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
 /// Maximum length of a reply from the server, in bytes. This is ample, because a reply to a write contains only a path
@@ -132,6 +134,6 @@ impl OwnClient {
 
 #[allow(clippy::needless_pass_by_value, reason = "for `map_err`")]
 fn lost(error: io::Error) -> Refusal {
-    tracing::debug!(%error, "connection lost during a write from the console; the outcome is unknown");
+    tracing::debug!(target: LOG_TARGET, %error, "connection lost during a write from the console; the outcome is unknown");
     Refusal::unknown_outcome()
 }

@@ -8,6 +8,8 @@ use std::time::Instant;
 
 pub(super) use crate::known_faults::KnownFaults;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::callers";
+
 /// Maximum length of the command that a port probe sends, such as `ruok`.
 const WORD_BYTES_MAX: usize = 4;
 /// Number of leading bytes to inspect. If all of them are printable ASCII or line breaks, the sender is assumed to use
@@ -57,9 +59,9 @@ impl KnownFaults {
         };
         if self.remember(address, fault, Instant::now()) {
             if is_server {
-                tracing::warn!(port, %address, "closed connections that begin with TLS, which this server does not accept between servers: from a member with sslQuorum=true, or a client that needs another port. portUnification=true accepts both TLS and plain text");
+                tracing::warn!(target: LOG_TARGET, port, %address, "closed connections that begin with TLS, which this server does not accept between servers: from a member with sslQuorum=true, or a client that needs another port. portUnification=true accepts both TLS and plain text");
             } else {
-                tracing::info!(port, %address, "closed connections that send text: they are not from a ZooKeeper server, but from an HTTP check or a client that needs another port");
+                tracing::info!(target: LOG_TARGET, port, %address, "closed connections that send text: they are not from a ZooKeeper server, but from an HTTP check or a client that needs another port");
             }
         }
         false

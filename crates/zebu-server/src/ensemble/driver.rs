@@ -21,6 +21,8 @@ use crate::links::link::Link;
 use crate::node_thread::Driver;
 use crate::snapshots;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::driver";
+
 /// An ensemble member together with its ports, connections and files. Runs on the node thread.
 pub(crate) struct EnsembleDriver {
     pub(super) member: Member<ServerOutside>,
@@ -42,7 +44,7 @@ impl Driver for EnsembleDriver {
     }
 
     fn begin(&mut self) -> Result<(), Stopped> {
-        tracing::info!("looking for a leader");
+        tracing::info!(target: LOG_TARGET, "looking for a leader");
         self.member.begin(&mut self.outside)
     }
 
@@ -182,7 +184,7 @@ impl EnsembleDriver {
     }
 
     fn handle_election(&mut self, event: ElectionEvent) -> Result<(), Stopped> {
-        tracing::debug!(?event, "election port event");
+        tracing::debug!(target: LOG_TARGET, ?event, "election port event");
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
             ElectionEvent::Notified { from, received } => member.notified(out, from, &received.message),
@@ -250,7 +252,7 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
         return;
     };
     link.measure(link.sid().and_then(|sid| stats.learner_queues.of(sid)));
-    tracing::info!(sid = link.sid(), peer = %link.peer, "a learner is in sync with this server");
+    tracing::info!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, "a learner is in sync with this server");
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use super::unserved::{self, OutageReport, Unserved};
 use crate::report::ids;
 use crate::shared::{ServerRole, Shared};
 
+const LOG_TARGET: &str = "zebu_server::ensemble::journal";
+
 /// State used to decide which events to log.
 pub(super) struct Journal {
     sid: Sid,
@@ -45,10 +47,10 @@ impl Journal {
                     stats.election_ms.add(shared.clock.mono().since(since), 1);
                 }
             }
-            Event::Elected => tracing::info!(sid = %self.sid, "elected; learners may connect"),
+            Event::Elected => tracing::info!(target: LOG_TARGET, sid = %self.sid, "elected; learners may connect"),
             Event::Connecting { leader, routes } => {
                 let by = ids(routes.iter().map(|route| &route.sid));
-                tracing::info!(%leader, by, "connecting to the leader");
+                tracing::info!(target: LOG_TARGET, %leader, by, "connecting to the leader");
             }
             Event::Role(role) => self.note_role(shared, *role),
             Event::Serving(epoch) => log_service(shared, *epoch),
@@ -64,23 +66,23 @@ impl Journal {
             Event::ProposalReceived(_) => stats.proposals_received.add(1),
             Event::CommitReceived(_) => stats.commits_received.add(1),
             Event::Truncating(to) => {
-                tracing::warn!(%to, "truncating uncommitted transactions at the leader's request");
+                tracing::warn!(target: LOG_TARGET, %to, "truncating uncommitted transactions at the leader's request");
             }
             Event::ConfigActivated(config) => {
                 let members = ids(config.members.keys());
-                tracing::info!(version = %config.version, members, "a new list of servers is in force");
+                tracing::info!(target: LOG_TARGET, version = %config.version, members, "a new list of servers is in force");
             }
             Event::UnreadableConfig { from: Some(sid), error } => {
-                tracing::warn!(%sid, %error, "ignored an unreadable list of servers received on the election port");
+                tracing::warn!(target: LOG_TARGET, %sid, %error, "ignored an unreadable list of servers received on the election port");
             }
             Event::UnreadableConfig { from: None, error } => {
-                tracing::error!(%error, "the leader sent a list of servers that cannot be read");
+                tracing::error!(target: LOG_TARGET, %error, "the leader sent a list of servers that cannot be read");
             }
             Event::ReconfigRefused(refusal) => {
-                tracing::warn!(error = ?refusal.error, why = refusal.why, "refused a reconfiguration");
+                tracing::warn!(target: LOG_TARGET, error = ?refusal.error, why = refusal.why, "refused a reconfiguration");
             }
             Event::UnexpectedAnswer => {
-                tracing::debug!("the leader sent a reply that matches no pending request");
+                tracing::debug!(target: LOG_TARGET, "the leader sent a reply that matches no pending request");
             }
         }
     }
@@ -99,6 +101,7 @@ impl Journal {
             MemberRole::Follower | MemberRole::Observer => stats.unavailable_ms.add(lasted_ms, 1),
             MemberRole::ReadOnly => {
                 tracing::warn!(
+                    target: LOG_TARGET,
                     role = %ServerRole::ReadOnly,
                     "no leader found; serving clients in read-only mode (readonlymode.enabled)"
                 );
@@ -126,6 +129,7 @@ impl Journal {
         if let Some(epoch) = peer.older_leader() {
             let own_epoch = peer.own().current_epoch;
             tracing::error!(
+                target: LOG_TARGET,
                 %epoch, %own_epoch,
                 "the other servers have a leader of an earlier epoch than this server's data, so this server does not join them; if they were restored from a backup or emptied on purpose, stop this server and empty its data directory before their next election: otherwise it brings the earlier data back"
             );
@@ -144,9 +148,9 @@ impl Journal {
         let (reached, missing) = (ids(reachable.iter()), ids(missing.iter()));
         let needed = unserved::needed(members);
         if is_fault {
-            tracing::warn!(why, since_ms, ids_of_voters_reached = reached, ids_of_voters_missing = missing, voters_needed = %needed, "clients are not served");
+            tracing::warn!(target: LOG_TARGET, why, since_ms, ids_of_voters_reached = reached, ids_of_voters_missing = missing, voters_needed = %needed, "clients are not served");
         } else {
-            tracing::info!(why, since_ms, ids_of_voters_reached = reached, ids_of_voters_missing = missing, voters_needed = %needed, "waiting for other servers before clients are served");
+            tracing::info!(target: LOG_TARGET, why, since_ms, ids_of_voters_reached = reached, ids_of_voters_missing = missing, voters_needed = %needed, "waiting for other servers before clients are served");
         }
     }
 }
@@ -154,20 +158,20 @@ impl Journal {
 fn log_service(shared: &Shared, epoch: Epoch) {
     let role = shared.role();
     if role == ServerRole::Leader && !shared.config.ensemble.leader_serves {
-        tracing::info!(%role, %epoch, "this leader does not accept clients (leaderServes=no)");
+        tracing::info!(target: LOG_TARGET, %role, %epoch, "this leader does not accept clients (leaderServes=no)");
     } else {
-        tracing::info!(%role, %epoch, "serving clients");
+        tracing::info!(target: LOG_TARGET, %role, %epoch, "serving clients");
     }
 }
 
 fn log_end_of_role(shared: &Shared, why: &'static str) {
     if shared.is_stopping() {
-        tracing::info!(why, "no longer a part of the ensemble");
+        tracing::info!(target: LOG_TARGET, why, "no longer a part of the ensemble");
     } else if why == LEADER_LOST || why == RETIRED {
         // Do not warn yet, because it is normal for a leader to be restarted or replaced. A warning follows if no
         // leader is found soon.
-        tracing::info!(why, "looking for a leader");
+        tracing::info!(target: LOG_TARGET, why, "looking for a leader");
     } else {
-        tracing::warn!(why, "looking for a leader");
+        tracing::warn!(target: LOG_TARGET, why, "looking for a leader");
     }
 }

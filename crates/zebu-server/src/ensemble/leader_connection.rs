@@ -32,6 +32,8 @@ use crate::links::names::Names;
 use crate::shared::Shared;
 use crate::thread::guarded;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::leader_connection";
+
 /// Time limits for connecting to a leader.
 ///
 /// The leader's port may not be open yet, because a learner can finish the election before the leader does. If the port
@@ -142,7 +144,7 @@ impl Task {
         let (sid, dialled) = match connected {
             Ok(connected) => connected,
             Err(error) => {
-                tracing::warn!(error, "the leader cannot be reached");
+                tracing::warn!(target: LOG_TARGET, error, "the leader cannot be reached");
                 // Delay reporting the failure, so that connection attempts are not repeated too quickly. Usually no
                 // delay is needed, because the failed attempt itself took long enough.
                 let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
@@ -151,8 +153,10 @@ impl Task {
         };
         match self.serve(sid, dialled, &mut closed).await {
             Ok(()) => {}
-            Err(error) if is_closed(&error) => tracing::info!(%sid, "the leader has closed the connection"),
-            Err(error) => tracing::warn!(%sid, %error, "the connection to the leader has failed"),
+            Err(error) if is_closed(&error) => {
+                tracing::info!(target: LOG_TARGET, %sid, "the leader has closed the connection")
+            }
+            Err(error) => tracing::warn!(target: LOG_TARGET, %sid, %error, "the connection to the leader has failed"),
         }
         if !self.is_answered.get() {
             let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
@@ -256,7 +260,7 @@ impl Task {
             Ok(()) => self.shared.storage.disk_room.tree_did_fit(),
             Err(error) if matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::OutOfMemory) => {
                 let pause_s = self.shared.storage.disk_room.tree_did_not_fit().as_secs();
-                tracing::error!(%error, pause_s, "this server has no room for the leader's tree; it tries again after a pause, or when disk space is freed");
+                tracing::error!(target: LOG_TARGET, %error, pause_s, "this server has no room for the leader's tree; it tries again after a pause, or when disk space is freed");
             }
             Err(_) => {}
         }
@@ -340,10 +344,11 @@ impl Task {
             let what = format!("the leader sent an invalid tree: {error}");
             io::Error::new(io::ErrorKind::InvalidData, what)
         })?;
-        tracing::info!(%zxid, nodes = tree.node_count(), bytes = received, "the leader has sent its tree");
+        tracing::info!(target: LOG_TARGET, %zxid, nodes = tree.node_count(), bytes = received, "the leader has sent its tree");
         let without_acl = tree.nodes_with_unknown_acl();
         if without_acl > 0 {
             tracing::info!(
+                target: LOG_TARGET,
                 nodes = without_acl,
                 "the leader created some nodes while it sent its tree; their ACLs come with the next transactions"
             );

@@ -13,6 +13,8 @@ use zebu_zab::LearnerId;
 use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
 use crate::links::link::{Link, TreeSource};
 
+const LOG_TARGET: &str = "zebu_server::ensemble::learners";
+
 /// Maximum size of the transactions buffered for observers, in bytes. Above this limit, the slowest observer is
 /// disconnected. After reconnecting, it catches up from the log on disk, which takes little memory.
 ///
@@ -372,7 +374,7 @@ impl Learner {
     /// again.
     fn abandon(&self) {
         let link = &self.link;
-        tracing::warn!(sid = link.sid(), peer = %link.peer, unsent_bytes = link.waiting_bytes(), "closed the connection of a learner: it does not read what is sent to it");
+        tracing::warn!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, unsent_bytes = link.waiting_bytes(), "closed the connection of a learner: it does not read what is sent to it");
         link.abandon();
     }
 }

@@ -12,6 +12,8 @@ use crate::links::link::Link;
 use crate::shared::Shared;
 use crate::thread::{PanicGuard, guarded};
 
+const LOG_TARGET: &str = "zebu_server::ensemble::log_feed";
+
 /// Waits until all queued packets have been sent to the learner, then reads the next batch of transactions from the
 /// log. Returns `None` if the log cannot supply the requested transactions, or if sending the whole tree is cheaper.
 pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead) -> Option<LogPart> {
@@ -32,7 +34,7 @@ async fn on_own_thread(
     let (sender, part) = oneshot::channel();
     let started = guarded(shared, "zebu-log-feed", move || drop(sender.send(read())));
     if let Err(error) = started {
-        tracing::warn!(%error, "cannot read the log for a learner: the system refused to start another thread");
+        tracing::warn!(target: LOG_TARGET, %error, "cannot read the log for a learner: the system refused to start another thread");
         return None;
     }
     part.await.ok().flatten()
@@ -49,7 +51,7 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead) -> Option<LogPart>
         store.log_part_reader(read.after, read.until, bytes_max)
     });
     let portion = portion.unwrap_or_else(|error| {
-        tracing::warn!(sid = link.sid(), peer = %link.peer, %error, "cannot read the log for a learner");
+        tracing::warn!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, %error, "cannot read the log for a learner");
         None
     })?;
     // Store all transactions in a single allocation: another thread will free them, and freeing one allocation is

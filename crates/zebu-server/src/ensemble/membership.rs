@@ -15,6 +15,8 @@ use zebu_zab::Members;
 use crate::config::{self, Listen};
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::membership";
+
 /// Timeout for resolving the client port's host name. The lookup is retried on timeout.
 const LOOK_UP: Duration = Duration::from_secs(12);
 /// Pause before retrying a failed host name lookup.
@@ -78,7 +80,7 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
             }
         };
         if let Some(error) = error.filter(|_| !is_logged) {
-            tracing::error!(%error, %address, "cannot resolve the new address of the client port; keeping the old address and retrying every second");
+            tracing::error!(target: LOG_TARGET, %error, %address, "cannot resolve the new address of the client port; keeping the old address and retrying every second");
             is_logged = true;
         }
         tokio::time::sleep(LOOK_UP_AGAIN).await;

@@ -19,6 +19,8 @@ use crate::events::NodeEvent;
 use crate::links::events::PeerEvent;
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::oracle";
+
 /// Reads the oracle file twice per tick and notifies the node when this server is granted or denied permission to lead
 /// alone. Runs until the runtime shuts down.
 pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
@@ -29,7 +31,7 @@ pub(super) fn follow(runtime: &Handle, shared: &Arc<Shared>, path: &Path) {
         let mut report = |may_lead_alone| {
             if last != Some(may_lead_alone) {
                 last = Some(may_lead_alone);
-                tracing::info!(may_lead_alone, file = %path.display(), "read the oracle's decision on whether this server may lead alone");
+                tracing::info!(target: LOG_TARGET, may_lead_alone, file = %path.display(), "read the oracle's decision on whether this server may lead alone");
                 let event = PeerEvent::OracleAnswer { may_lead_alone };
                 shared.queue.push(NodeEvent::Peer(event));
             }

@@ -36,6 +36,8 @@ use crate::links::link::{CLOSING_MAX, Link, TreeSource};
 use crate::shared::{CurrentMembership, Shared};
 use crate::{leftovers, recovery};
 
+const LOG_TARGET: &str = "zebu_server::ensemble::driver";
+
 /// How long shutdown waits for the networking tasks to exit. The wait starts once the remaining data has been sent to
 /// all learners.
 const SHUTDOWN: Duration = Duration::from_millis(200);
@@ -149,7 +151,7 @@ impl ServerOutside {
         let is_other = wanted != election(&self.own_addresses);
         self.own_addresses = member.addresses.clone();
         if is_other && let Err(error) = self.election.move_to(wanted) {
-            tracing::error!(%error, "the election port could not be moved to its new address; other servers do not look for it at the old one");
+            tracing::error!(target: LOG_TARGET, %error, "the election port could not be moved to its new address; other servers do not look for it at the old one");
         }
         let Some(wanted) = member.client.clone() else { return };
         membership::follow_client_address(&self.runtime, &self.host.shared, &self.client_port, wanted);
@@ -269,14 +271,14 @@ impl Outside for ServerOutside {
     }
 
     fn notify(&mut self, to: Sid, message: &ElectionMessage<&[u8]>) {
-        tracing::debug!(%to, notification = ?message, "sending a notification");
+        tracing::debug!(target: LOG_TARGET, %to, notification = ?message, "sending a notification");
         self.election.send(to, message.to_frame());
     }
 
     fn open_port(&mut self, port: LearnerPort) {
         let addresses = self.learner_addresses(port);
         if port == LearnerPort::Observers {
-            tracing::info!(?addresses, "observers may connect (observerMasterPort)");
+            tracing::info!(target: LOG_TARGET, ?addresses, "observers may connect (observerMasterPort)");
         }
         self.port = Some(QuorumPort::open(
             &self.runtime,
@@ -295,7 +297,7 @@ impl Outside for ServerOutside {
         match LeaderConnection::open(self.shared(), &self.protection, routes, delay, connection) {
             Ok(connection) => self.links.leader_connection = Some(connection),
             Err(error) => {
-                tracing::error!(%error, "cannot start the thread for the connection to the leader");
+                tracing::error!(target: LOG_TARGET, %error, "cannot start the thread for the connection to the leader");
                 let lost = PeerEvent::LeaderLost { connection };
                 self.shared().queue.push(NodeEvent::Peer(lost));
             }
@@ -332,7 +334,7 @@ impl Outside for ServerOutside {
             )
         };
         let zxid = capture.zxid();
-        tracing::info!(sid = link.sid(), peer = %link.peer, %zxid, nodes = capture.nodes(), "sending the whole tree to a learner");
+        tracing::info!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, %zxid, nodes = capture.nodes(), "sending the whole tree to a learner");
         self.links.learners.send(id, &LeaderMessage::Snap { zxid });
         let source = TreeSource { capture, generation };
         self.links.learners.send_tree(id, source);
@@ -343,9 +345,9 @@ impl Outside for ServerOutside {
             return;
         };
         if link.sid().is_some() {
-            tracing::warn!(sid = link.sid(), peer = %link.peer, why, "closed the connection of a learner");
+            tracing::warn!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, why, "closed the connection of a learner");
         } else {
-            tracing::debug!(peer = %link.peer, why, "closed an unidentified connection to the quorum port");
+            tracing::debug!(target: LOG_TARGET, peer = %link.peer, why, "closed an unidentified connection to the quorum port");
         }
         link.close();
     }
@@ -354,7 +356,7 @@ impl Outside for ServerOutside {
         if let Some(link) = &self.links.leader
             && !link.send(|out| message.encode(out))
         {
-            tracing::warn!(peer = %link.peer, "closed the connection to the leader: too much unsent data is queued");
+            tracing::warn!(target: LOG_TARGET, peer = %link.peer, "closed the connection to the leader: too much unsent data is queued");
             link.close();
         }
     }

@@ -34,6 +34,8 @@ use crate::config::Config;
 use crate::links::transport::{ReadAhead, Transport, finish};
 use crate::start_error::StartError;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::protection";
+
 /// TLS handshake timeout, the same as on client ports. Outgoing connections to a leader use a different timeout: see
 /// [`Protection::leader_answer_max`].
 const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
@@ -146,7 +148,7 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
     if tls.port_unification && lacks_key {
         // Without a key store, this server cannot accept TLS from other servers. Warn instead of refusing to start,
         // because Java ZooKeeper accepts such a configuration.
-        tracing::warn!("no other server can connect with TLS: portUnification=true needs ssl.quorum.keyStore.location");
+        tracing::warn!(target: LOG_TARGET, "no other server can connect with TLS: portUnification=true needs ssl.quorum.keyStore.location");
     }
     if !tls.accepts_tls() || lacks_key {
         return Ok(None);
@@ -157,6 +159,7 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
     let names = context.host_names();
     if config.is_distributed() && [names.of_servers, names.of_clients].contains(&Mismatch::Logged) {
         tracing::warn!(
+            target: LOG_TARGET,
             "servers with a certificate for another host are accepted, because this server's own certificate does not fit its server.N line; issue certificates that name their servers, and set ssl.quorum.hostnameVerification=true"
         );
     }
@@ -333,7 +336,7 @@ impl Protection {
         match (certificate.check_names(&names, Mismatch::Refused), in_force) {
             (Err(error), Mismatch::Refused) => return Err(with_remedy(error)),
             (Err(error), Mismatch::Logged) if faults.remember(peer.ip(), "name", Instant::now()) => {
-                tracing::warn!(%sid, %peer, %error, "accepted a server, although its certificate does not name it; ssl.quorum.hostnameVerification=true refuses such certificates");
+                tracing::warn!(target: LOG_TARGET, %sid, %peer, %error, "accepted a server, although its certificate does not name it; ssl.quorum.hostnameVerification=true refuses such certificates");
             }
             _ => {}
         }

@@ -31,6 +31,8 @@ use crate::links::transport::Transport;
 use crate::listeners::canonical;
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::quorum_port";
+
 /// Maximum number of open connections. It is far higher than the number of servers in any ensemble.
 const CONNECTIONS_MAX: usize = 1024;
 /// Maximum number of connections that have not identified themselves yet. At the limit, each new connection evicts the
@@ -177,13 +179,13 @@ impl Listener {
         for error in &failures {
             match self.port {
                 _ if is_open => {
-                    tracing::warn!(%error, port = ?self.port, "the port could not be opened at all addresses; servers that use only the failed addresses cannot connect");
+                    tracing::warn!(target: LOG_TARGET, %error, port = ?self.port, "the port could not be opened at all addresses; servers that use only the failed addresses cannot connect");
                 }
                 LearnerPort::Quorum => {
-                    tracing::error!(%error, "the quorum port cannot be opened: no server can follow this one. The port may be in use, or the address in this server's server.N line is not local (quorumListenOnAllIPs=true listens on all addresses)");
+                    tracing::error!(target: LOG_TARGET, %error, "the quorum port cannot be opened: no server can follow this one. The port may be in use, or the address in this server's server.N line is not local (quorumListenOnAllIPs=true listens on all addresses)");
                 }
                 LearnerPort::Observers => {
-                    tracing::error!(%error, "the port for observers cannot be opened (observerMasterPort): observers cannot connect to this server until it follows another leader. The port may be in use");
+                    tracing::error!(target: LOG_TARGET, %error, "the port for observers cannot be opened (observerMasterPort): observers cannot connect to this server until it follows another leader. The port may be in use");
                 }
             }
         }
@@ -200,11 +202,11 @@ impl Listener {
                 Ok((socket, peer)) => {
                     let peer = canonical(peer);
                     if let Err(error) = self.take(socket, peer, &closed) {
-                        tracing::warn!(%peer, %error, "refused a connection to the quorum port");
+                        tracing::warn!(target: LOG_TARGET, %peer, %error, "refused a connection to the quorum port");
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "a connection to the quorum port could not be accepted");
+                    tracing::warn!(target: LOG_TARGET, %error, "a connection to the quorum port could not be accepted");
                     tokio::time::sleep(BIND_RETRY).await;
                 }
             }
@@ -299,7 +301,7 @@ impl Caller {
     fn log_silence(&self) {
         let peer = self.peer;
         if self.listener.faults.remember(peer.ip(), "silent", Instant::now()) {
-            tracing::warn!(%peer, limit = SILENT_MAX, "closed a connection to the quorum port: too many have not identified themselves");
+            tracing::warn!(target: LOG_TARGET, %peer, limit = SILENT_MAX, "closed a connection to the quorum port: too many have not identified themselves");
         }
     }
 
@@ -308,9 +310,9 @@ impl Caller {
         if faults.log("quorum", peer.ip(), error.caller(received))
             && faults.remember(peer.ip(), "unprotected", Instant::now())
         {
-            tracing::warn!(%peer, %error, "closed a connection to the quorum port");
+            tracing::warn!(target: LOG_TARGET, %peer, %error, "closed a connection to the quorum port");
         } else {
-            tracing::debug!(%peer, %error, "closed a connection to the quorum port");
+            tracing::debug!(target: LOG_TARGET, %peer, %error, "closed a connection to the quorum port");
         }
     }
 }
@@ -333,7 +335,7 @@ impl Learner {
             why = self.read(&mut reading, &mut received) => self.log_end(why, &received),
             error = sending => self.log_end(Err(error), &received),
             () = link.overdue() => {
-                tracing::debug!(sid = link.sid(), %peer, "timed out waiting for a learner to read the remaining data and disconnect; connection closed");
+                tracing::debug!(target: LOG_TARGET, sid = link.sid(), %peer, "timed out waiting for a learner to read the remaining data and disconnect; connection closed");
             }
             () = self.caller.is_to_go.notified() => self.caller.log_silence(),
             () = self.close_with_port(closed) => {}
@@ -362,12 +364,12 @@ impl Learner {
         };
         match why {
             _ if !is_server => {
-                tracing::debug!(%peer, ?why, "an unidentified connection to the quorum port has ended")
+                tracing::debug!(target: LOG_TARGET, %peer, ?why, "an unidentified connection to the quorum port has ended")
             }
             Err(error) if !is_closed(&error) => {
-                tracing::warn!(sid, %peer, %error, "the connection of a learner has failed");
+                tracing::warn!(target: LOG_TARGET, sid, %peer, %error, "the connection of a learner has failed");
             }
-            _ => tracing::info!(sid, %peer, "a learner has closed its connection"),
+            _ => tracing::info!(target: LOG_TARGET, sid, %peer, "a learner has closed its connection"),
         }
     }
 

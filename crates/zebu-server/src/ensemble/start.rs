@@ -29,6 +29,8 @@ use crate::random::random_seed;
 use crate::shared::Shared;
 use crate::start_error::StartError;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::start";
+
 /// Maximum total size of the transactions waiting to be written to this server's log, in bytes. Allowing a backlog lets
 /// the other servers keep committing while the local disk stalls. At 100 MB/s, this limit covers a two-second stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
@@ -85,7 +87,7 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
     let protection = Arc::new(Protection::new(config)?);
     shared.certificates.lock().extend(protection.certificates());
     let election = open_election_port(&shared, &runtime, &protection, &own, peer.members())?;
-    tracing::info!(%sid, address = ?election.listening(), "the election port is open");
+    tracing::info!(target: LOG_TARGET, %sid, address = ?election.listening(), "the election port is open");
     if let Some(path) = &config.ensemble.oracle_path {
         oracle::follow(&runtime, &shared, path);
     }

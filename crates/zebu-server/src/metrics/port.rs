@@ -23,6 +23,8 @@ use crate::shared::Shared;
 use crate::start_error::StartError;
 use crate::stats::COPY_INTERVAL;
 
+const LOG_TARGET: &str = "zebu_server::metrics::port";
+
 const TEXT: &str = "text/plain; version=0.0.4; charset=utf-8";
 const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 const PLAIN: &str = "text/plain; charset=utf-8";
@@ -73,7 +75,7 @@ impl MetricsPorts {
         let ports = wanted.into_iter().filter_map(|(listen, protection)| match bind(listen, None) {
             Ok(listener) => Some((listener, protection)),
             Err(error) => {
-                tracing::error!(%error, "cannot open the Prometheus metrics port; set metricsProvider.httpPort or metricsProvider.httpsPort to a free port, and restart the server");
+                tracing::error!(target: LOG_TARGET, %error, "cannot open the Prometheus metrics port; set metricsProvider.httpPort or metricsProvider.httpsPort to a free port, and restart the server");
                 None
             }
         });
@@ -105,7 +107,7 @@ impl MetricsPorts {
             let address = listener.local_addr()?;
             shared.certificates.lock().extend(protection.tls().cloned());
             thread.open(listener, protection, Limits::default(), service.clone())?;
-            tracing::info!(%address, "metrics for Prometheus are at /metrics");
+            tracing::info!(target: LOG_TARGET, %address, "metrics for Prometheus are at /metrics");
             Ok(address)
         });
         ports.collect()

@@ -14,6 +14,8 @@ use crate::conn::Conn;
 use crate::java_text::Host;
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::requests::authentication";
+
 /// Delay before replying to a failed SASL login. This is a workaround for the Python client kazoo, which misreports the
 /// failure as a timeout if the reply arrives before its `start` method has noticed the connection.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
@@ -129,7 +131,7 @@ impl Turn<'_> {
         self.count_received();
         let used = frame.whole.len();
         let Ok(Request::Sasl { token }) = Request::decode(OpCode::Sasl, frame.body) else {
-            tracing::debug!(peer = %self.conn.peer, "connection closed: a SASL request without a token");
+            tracing::debug!(target: LOG_TARGET, peer = %self.conn.peer, "connection closed: a SASL request without a token");
             return (used, Flow::Closed);
         };
         let Some(sasl) = &self.shared.clients.sasl else {
@@ -164,11 +166,11 @@ impl Turn<'_> {
                 }
                 self.shared.stats.requests.auth_failed.add(1);
                 if may_continue {
-                    tracing::warn!(peer = %self.conn.peer, session = %self.session, %error, "SASL authentication failed; the client continues without a user (allowSaslFailedClients)");
+                    tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, %error, "SASL authentication failed; the client continues without a user (allowSaslFailedClients)");
                     self.reply_token(frame.xid, None);
                     return (used, Flow::Read);
                 }
-                tracing::warn!(peer = %self.conn.peer, session = %self.session, %error, "connection closed: SASL authentication failed");
+                tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, %error, "connection closed: SASL authentication failed");
                 let code = match is_enforced {
                     true => ErrorCode::SessionClosedRequireSaslAuth,
                     false => ErrorCode::AuthFailed,
@@ -186,7 +188,7 @@ impl Turn<'_> {
     /// Adds the authenticated identity. It applies only to later requests.
     fn identify(&mut self, id: &str) -> Result<(), SaslError> {
         let is_super = !id.is_empty() && self.shared.config.auth.super_users.iter().any(|user| user == id);
-        tracing::info!(peer = %self.conn.peer, session = %self.session, user = id, is_super, "client authenticated by SASL");
+        tracing::info!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, user = id, is_super, "client authenticated by SASL");
         let mut ids = vec![Id::new(SASL, id)];
         if is_super {
             ids.push(Id::new(SUPER, ""));

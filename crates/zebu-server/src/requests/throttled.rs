@@ -7,6 +7,8 @@ use zebu_proto::{ErrorCode, OpCode};
 use super::{Flow, Handled, Turn};
 use crate::stats::Reading;
 
+const LOG_TARGET: &str = "zebu_server::requests::throttled";
+
 impl Turn<'_> {
     /// Returns whether the caller must close the connection because its throttled requests are stale. Requests are
     /// stale once they have waited longer than the session timeout, since the client has given up by then. Always
@@ -15,7 +17,7 @@ impl Turn<'_> {
         let throttle = &self.shared.config.request_throttle;
         let is_stale = throttle.drop_stale && throttle.stale_latency_check && waited_ms > self.handle.timeout_ms();
         if is_stale {
-            tracing::warn!(peer = %self.conn.peer, session = %self.session, waited_ms, "connection closed: its requests waited longer than the session's timeout (request_stale_latency_check)");
+            tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, waited_ms, "connection closed: its requests waited longer than the session's timeout (request_stale_latency_check)");
             self.shared.stats.requests.stale_dropped.add(1);
         }
         is_stale

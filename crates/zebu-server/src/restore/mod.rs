@@ -30,6 +30,8 @@ pub(crate) use self::notice::RestoreNotice;
 pub(crate) use self::received::remove_leftover;
 pub(crate) use self::steps::RestoreSteps;
 
+const LOG_TARGET: &str = "zebu_server::restore";
+
 /// A restore sends its changes to the node thread in batches, and pauses while more than this many batches are
 /// unfinished. A batch is full at `STEP_CHANGES` changes, which take the node thread a few milliseconds.
 const STEPS_AHEAD: usize = 4;
@@ -101,7 +103,7 @@ pub(crate) enum RestoreError {
 pub(crate) fn restore(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) -> Result<Restored, RestoreError> {
     let wanted = received::receive(shared, portions)?;
     if wanted.unfinished_restore().is_some() {
-        tracing::warn!("the uploaded snapshot was taken during a restore, so it may mix two states of the data");
+        tracing::warn!(target: LOG_TARGET, "the uploaded snapshot was taken during a restore, so it may mix two states of the data");
     }
     let restoration = Restoration::new(wanted).map_err(|unfit| RestoreError::Unusable(unfit.to_string()))?;
     let mut work = Work {
@@ -176,6 +178,7 @@ impl Work<'_> {
         }
         let left_out = self.restored.left_out;
         tracing::info!(
+            target: LOG_TARGET,
             created,
             changed,
             deleted,
@@ -184,7 +187,7 @@ impl Work<'_> {
         );
         self.node.run(RestoreStep::Change(vec![UnfinishedRestore::mark()]))?;
         for (session, path) in self.restoration.displaced() {
-            tracing::warn!(%session, ?path, "ending a session: the snapshot replaces its ephemeral node, or an ancestor of it");
+            tracing::warn!(target: LOG_TARGET, %session, ?path, "ending a session: the snapshot replaces its ephemeral node, or an ancestor of it");
             self.restored.ended_sessions += 1;
         }
         for _ in 0..ATTEMPTS_MAX {
@@ -204,7 +207,7 @@ impl Work<'_> {
             return Err(RestoreError::Interrupted("some nodes still differ from the snapshot"));
         }
         let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
-        tracing::info!(elapsed_ms, kept = self.restoration.kept(), "the snapshot is restored");
+        tracing::info!(target: LOG_TARGET, elapsed_ms, kept = self.restoration.kept(), "the snapshot is restored");
         Ok(())
     }
 

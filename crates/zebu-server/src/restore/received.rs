@@ -16,6 +16,8 @@ use zebu_tree::{Loader, Settings, Tree, Verdict};
 use super::RestoreError;
 use crate::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::restore::received";
+
 /// Name of the temporary directory, which is created next to the snapshots. Servers ignore it.
 const FOLDER: &str = "zebu.restore";
 /// The subdirectory of a data directory that holds the snapshots.
@@ -147,7 +149,7 @@ impl Folder {
 impl Drop for Folder {
     fn drop(&mut self) {
         if let Err(error) = self.remove() {
-            tracing::warn!(folder = %self.0.display(), %error, "a temporary folder cannot be removed");
+            tracing::warn!(target: LOG_TARGET, folder = %self.0.display(), %error, "a temporary folder cannot be removed");
         }
     }
 }
@@ -228,6 +230,7 @@ impl RecoverySink for Sink<'_> {
             && let Verdict::Different(_) = tree.verify_digest(zxid, version, digest)
         {
             tracing::warn!(
+                target: LOG_TARGET,
                 %zxid,
                 "the snapshot to be restored was taken while its server changed the tree; some nodes may be newer than others"
             );

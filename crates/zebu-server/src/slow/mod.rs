@@ -17,6 +17,8 @@ use crate::config::Config;
 
 mod spans;
 
+const LOG_TARGET: &str = "zebu_server::slow";
+
 /// Maximum number of slow requests that get their own log line per `INTERVAL_MS`. Further slow requests are only
 /// counted, and the count is logged.
 const LINES_MAX: u64 = 10;
@@ -248,6 +250,7 @@ impl SlowRequests {
             if is_logged {
                 let [queue_ms, propose_ms, disk_ms, quorum_ms, apply_ms, reply_ms] = lengths.map(|(_, ms)| ms);
                 tracing::warn!(
+                    target: LOG_TARGET,
                     operation = request.operation,
                     path = request.path,
                     session = %request.session,
@@ -275,7 +278,7 @@ impl SlowRequests {
     fn log_omitted(&self) {
         let omitted = self.count.saturating_sub(LINES_MAX);
         if omitted > 0 {
-            tracing::warn!(omitted, "some slow requests were omitted from the log");
+            tracing::warn!(target: LOG_TARGET, omitted, "some slow requests were omitted from the log");
         }
     }
 

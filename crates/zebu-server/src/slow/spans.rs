@@ -24,6 +24,8 @@ use zebu_proto::WallMillis;
 use super::Observed;
 use crate::random::random_seed;
 
+const LOG_TARGET: &str = "zebu_server::slow::spans";
+
 /// Maximum number of requests in the exporter's queue.
 const WAITING_MAX: usize = 1024;
 /// How long the exporter collects requests before sending them as a batch.
@@ -66,7 +68,7 @@ impl Exporter {
                 thread: Some(thread),
             }),
             Err(error) => {
-                tracing::warn!(%error, "span export is disabled: cannot start the exporter thread");
+                tracing::warn!(target: LOG_TARGET, %error, "span export is disabled: cannot start the exporter thread");
                 None
             }
         }
@@ -98,7 +100,9 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
-        Err(error) => return tracing::warn!(%error, "span export is disabled: cannot start the exporter's runtime"),
+        Err(error) => {
+            return tracing::warn!(target: LOG_TARGET, %error, "span export is disabled: cannot start the exporter's runtime");
+        }
     };
     let mut random = Rng::with_seed(random_seed());
     let mut last_report = None;
@@ -129,7 +133,7 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
         let is_due = last_report.is_none_or(|last: Instant| last.elapsed() >= REPORT_INTERVAL);
         if is_due && lost.load(Ordering::Relaxed) > 0 {
             last_report = Some(Instant::now());
-            tracing::warn!(%endpoint, lost = lost.swap(0, Ordering::Relaxed), error, "spans could not be exported (otlp.endpoint)");
+            tracing::warn!(target: LOG_TARGET, %endpoint, lost = lost.swap(0, Ordering::Relaxed), error, "spans could not be exported (otlp.endpoint)");
         }
     }
     // Do not wait for a DNS query that is still in progress.

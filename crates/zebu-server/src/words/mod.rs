@@ -40,6 +40,8 @@ pub(crate) mod watches;
 
 pub(crate) use environment::host_name;
 
+const LOG_TARGET: &str = "zebu_server::words";
+
 /// A four-letter word.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Word {
@@ -159,7 +161,7 @@ pub(crate) async fn serve(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) {
         () = until_closed(conn) => None,
     };
     let Some(answer) = answer else { return };
-    tracing::debug!(peer = %conn.peer, word = word.name(), bytes = answer.len(), "answered a four-letter word");
+    tracing::debug!(target: LOG_TARGET, peer = %conn.peer, word = word.name(), bytes = answer.len(), "answered a four-letter word");
     shared.stats.sent.add(1);
     // Copy a long reply to the outbox in chunks, to avoid holding two full copies in memory.
     for piece in shared.clients.words.unsent.keep(answer.into()) {
@@ -310,7 +312,7 @@ pub(crate) async fn on_another_thread<T: Send + 'static>(
     // `spawn_blocking` panics if it cannot start a thread. Catch the panic, so that it does not stop the server.
     let spawned = std::panic::catch_unwind(AssertUnwindSafe(|| tokio::task::spawn_blocking(work)));
     let Ok(spawned) = spawned else {
-        tracing::error!("cannot answer a four-letter word: the system refused to start another thread");
+        tracing::error!(target: LOG_TARGET, "cannot answer a four-letter word: the system refused to start another thread");
         return None;
     };
     match spawned.await {
@@ -318,7 +320,7 @@ pub(crate) async fn on_another_thread<T: Send + 'static>(
         Err(error) => {
             // The task was cancelled by a shutdown, or it panicked. Logging the error is enough, because such a panic
             // affects only this command.
-            tracing::error!(%error, "cannot answer a four-letter word");
+            tracing::error!(target: LOG_TARGET, %error, "cannot answer a four-letter word");
             None
         }
     }

@@ -31,6 +31,8 @@ mod snapshot;
 
 pub(super) use self::snapshot::RateLimit;
 
+const LOG_TARGET: &str = "zebu_server::admin::commands";
+
 /// A command.
 struct Command {
     /// The primary name, then the aliases.
@@ -235,9 +237,9 @@ fn auditor(shared: &Shared, command: &Command, request: &Request, ids: &[Id]) ->
 fn log_refusal(shared: &Shared, command: &Command, peer: SocketAddr, error: &'static str) {
     let command = command.names[0];
     if shared.clients.faults.remember(peer.ip(), error, Instant::now()) {
-        tracing::warn!(%peer, command, error, "admin command refused; repetitions are logged at level debug");
+        tracing::warn!(target: LOG_TARGET, %peer, command, error, "admin command refused; repetitions are logged at level debug");
     } else {
-        tracing::debug!(%peer, command, error, "admin command refused");
+        tracing::debug!(target: LOG_TARGET, %peer, command, error, "admin command refused");
     }
 }
 

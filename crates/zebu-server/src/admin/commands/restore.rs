@@ -14,6 +14,8 @@ use crate::restore::{RestoreError, Restored, abandon, restore};
 use crate::shared::Shared;
 use crate::thread::guarded;
 
+const LOG_TARGET: &str = "zebu_server::admin::commands::restore";
+
 /// Number of received snapshot chunks that may be queued for processing. Each chunk is about 64 KiB.
 const PORTIONS_AHEAD: usize = 4;
 
@@ -45,8 +47,10 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
         return Answer::failure(StatusCode::TOO_MANY_REQUESTS, error);
     };
     match task {
-        Task::Restore => tracing::info!(client = %request.peer, "receiving a snapshot to restore"),
-        Task::Abandon => tracing::info!(client = %request.peer, "asked to abandon an interrupted restore"),
+        Task::Restore => tracing::info!(target: LOG_TARGET, client = %request.peer, "receiving a snapshot to restore"),
+        Task::Abandon => {
+            tracing::info!(target: LOG_TARGET, client = %request.peer, "asked to abandon an interrupted restore")
+        }
     }
     let (sender, portions) = mpsc::channel(PORTIONS_AHEAD);
     let (result, has_ended) = oneshot::channel();
@@ -141,7 +145,7 @@ fn run(shared: &Shared, portions: mpsc::Receiver<Option<Bytes>>) -> Result<Resto
         }
         Err(error) => {
             shared.stats.admin.restores_failed.add(1);
-            tracing::warn!(%error, "cannot restore the uploaded snapshot");
+            tracing::warn!(target: LOG_TARGET, %error, "cannot restore the uploaded snapshot");
         }
     }
     restored

@@ -11,6 +11,8 @@ use crate::random::random_seed;
 use crate::shared::Shared;
 use crate::words::{connections, on_another_thread, wait_for_turn};
 
+const LOG_TARGET: &str = "zebu_server::admin::commands::shed";
+
 /// Maximum size of the request body, which contains only a percentage.
 const BODY_BYTES_MAX: usize = 4096;
 
@@ -30,6 +32,7 @@ pub(super) async fn shed(shared: &Arc<Shared>, mut request: Request) -> Option<A
     let turn = wait_for_turn(&shared.clients.words.listings).await?;
     let count = on_another_thread(turn, shared, move |shared| close(shared, percentage)).await?;
     tracing::info!(
+        target: LOG_TARGET,
         count,
         percentage,
         "connections closed by the admin command shed_connections"

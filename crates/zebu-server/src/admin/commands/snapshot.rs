@@ -17,6 +17,8 @@ use super::{Answer, reply};
 use crate::shared::Shared;
 use crate::snapshots::request_snapshot;
 
+const LOG_TARGET: &str = "zebu_server::admin::commands::snapshot";
+
 /// Chunk size for sending a snapshot, in bytes.
 const PORTION_BYTES: usize = 64 << 10;
 /// Number of snapshot chunks to read ahead.
@@ -88,7 +90,7 @@ pub(super) async fn snapshot(admin: &Admin, shared: &Arc<Shared>, request: &Requ
         Ok((file, content)) => Answer::Response(response(&file, content, is_streamed)),
         Err(error) => {
             shared.stats.admin.snapshots_failed.add(1);
-            tracing::warn!(error, "cannot take the requested snapshot");
+            tracing::warn!(target: LOG_TARGET, error, "cannot take the requested snapshot");
             Answer::failure(
                 StatusCode::INTERNAL_SERVER_ERROR,
                 format!("The snapshot cannot be taken: {error}"),

@@ -25,6 +25,8 @@ use crate::ensemble::protection::Unprotected;
 use crate::links::transport::Transport;
 use crate::listeners::canonical;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::election_port::listener";
+
 /// Maximum number of connections that have not sent an initial message yet. At the limit, each new connection evicts
 /// the oldest, which is unlikely to be from a server: servers identify themselves immediately.
 pub(super) const SILENT_MAX: usize = 64;
@@ -57,7 +59,7 @@ async fn accept(port: &Arc<Inner>, listener: &tokio::net::TcpListener, stopping:
             Ok((socket, address)) => {
                 let address = canonical(address);
                 if Descriptors::of(User::Server).are_short(&socket) {
-                    tracing::warn!(peer = %address, "refused a connection to the election port: too many open files (ulimit -n)");
+                    tracing::warn!(target: LOG_TARGET, peer = %address, "refused a connection to the election port: too many open files (ulimit -n)");
                     continue;
                 }
                 let greeting = greet(port.clone(), socket, address, stopping.clone());
@@ -66,7 +68,7 @@ async fn accept(port: &Arc<Inner>, listener: &tokio::net::TcpListener, stopping:
             Err(error) => {
                 // This error usually means that the process has run out of file descriptors. Pause to give other
                 // connections time to close.
-                tracing::warn!(%error, "cannot accept a connection to the election port");
+                tracing::warn!(target: LOG_TARGET, %error, "cannot accept a connection to the election port");
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         }
@@ -87,7 +89,7 @@ impl Silent {
             && let Some((oldest, peer)) = self.callers.pop_front()
         {
             if faults.remember(peer.ip(), "silent", Instant::now()) {
-                tracing::warn!(%peer, limit = SILENT_MAX, "closed a connection to the election port: too many have not identified themselves");
+                tracing::warn!(target: LOG_TARGET, %peer, limit = SILENT_MAX, "closed a connection to the election port: too many have not identified themselves");
             }
             oldest.abort();
         }
@@ -180,7 +182,7 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
         Err(refusal) => {
             let caller = refusal.caller(&received);
             if !port.faults.log("election", address.ip(), caller) {
-                tracing::debug!(peer = %address, %refusal, "closed a connection to the election port that did not come from a server");
+                tracing::debug!(target: LOG_TARGET, peer = %address, %refusal, "closed a connection to the election port that did not come from a server");
                 return;
             }
             Err(refusal)
@@ -188,9 +190,9 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
     };
     if let Err(refusal) = greeted {
         if port.faults.remember(address.ip(), refusal.kind(), Instant::now()) {
-            tracing::warn!(peer = %address, %refusal, "closed a connection to the election port");
+            tracing::warn!(target: LOG_TARGET, peer = %address, %refusal, "closed a connection to the election port");
         } else {
-            tracing::debug!(peer = %address, %refusal, "closed a connection to the election port");
+            tracing::debug!(target: LOG_TARGET, peer = %address, %refusal, "closed a connection to the election port");
         }
     }
 }

@@ -48,6 +48,8 @@ use super::listening;
 use crate::links::election_event::EventSink;
 use crate::links::names::Place;
 
+const LOG_TARGET: &str = "zebu_server::ensemble::election_port";
+
 /// Delay between attempts to bind the port. Source: `QuorumCnxManager.Listener`.
 const BIND_PAUSE: Duration = Duration::from_secs(1);
 /// Initial and maximum delay between attempts to bind the port to a new address. The delay doubles with each attempt.
@@ -80,7 +82,7 @@ impl ElectionPort {
             if config.bind_retry.is_some_and(|tries_max| tries >= tries_max.get()) {
                 return Err(io::Error::new(error.kind(), format!("election port {error}")));
             }
-            tracing::warn!(%error, tries, "the election port is not free yet; trying again (electionPortBindRetry)");
+            tracing::warn!(target: LOG_TARGET, %error, tries, "the election port is not free yet; trying again (electionPortBindRetry)");
             tries += 1;
             std::thread::sleep(BIND_PAUSE);
         };
@@ -179,7 +181,9 @@ impl ElectionPort {
         let mailbox = self.inner.peers.lock().mailboxes.get(&to).cloned();
         match mailbox {
             Some(mailbox) => mailbox.put_frame(frame),
-            None => tracing::debug!(sid = %to, "no such server in the configuration; a notification is dropped"),
+            None => {
+                tracing::debug!(target: LOG_TARGET, sid = %to, "no such server in the configuration; a notification is dropped")
+            }
         }
     }
 
@@ -255,7 +259,7 @@ impl Inner {
             let Some(error) = missing.first() else { return };
             // Do not log an error during the first second: another server may be about to release the address.
             if pause >= BIND_PAUSE && !std::mem::replace(&mut is_logged, true) {
-                tracing::error!(%error, "cannot bind the election port to its advertised address; retrying until the address is available");
+                tracing::error!(target: LOG_TARGET, %error, "cannot bind the election port to its advertised address; retrying until the address is available");
             }
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(MOVE_PAUSE_MAX);

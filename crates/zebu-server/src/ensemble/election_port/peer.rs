@@ -19,6 +19,8 @@ use super::state::{Inner, PanicGuard};
 use crate::ensemble::dial::{self, DialTimeouts, Dialled};
 use crate::links::election_event::{ElectionEvent, Received};
 
+const LOG_TARGET: &str = "zebu_server::ensemble::election_port::peer";
+
 /// Maximum number of connected servers that are not members of the ensemble. Such servers are usually about to join the
 /// ensemble.
 pub(super) const STRANGERS_MAX: usize = 32;
@@ -331,9 +333,9 @@ impl PeerTask {
         self.failures = self.failures.saturating_add(1);
         let sid = self.sid;
         if self.is_reachable == Some(false) {
-            tracing::debug!(%sid, error, "a server cannot be reached on its election port");
+            tracing::debug!(target: LOG_TARGET, %sid, error, "a server cannot be reached on its election port");
         } else {
-            tracing::info!(%sid, error, "a server cannot be reached; trying again until it answers");
+            tracing::info!(target: LOG_TARGET, %sid, error, "a server cannot be reached; trying again until it answers");
         }
         self.note_absence(error);
         self.report(false);
@@ -346,7 +348,7 @@ impl PeerTask {
         if is_missing && !self.is_stranger() {
             self.away_since = None;
             let for_s = MISSING_AFTER.as_secs();
-            tracing::warn!(sid = %self.sid, for_s, error, "a member is missing: there is no connection to its election port");
+            tracing::warn!(target: LOG_TARGET, sid = %self.sid, for_s, error, "a member is missing: there is no connection to its election port");
         }
     }
 
@@ -365,7 +367,7 @@ impl PeerTask {
         self.is_called_until = None;
         self.is_calling_back_until = None;
         if self.is_reachable != Some(true) {
-            tracing::info!(sid = %self.sid, peer = %link.address, "a server is connected on the election port");
+            tracing::info!(target: LOG_TARGET, sid = %self.sid, peer = %link.address, "a server is connected on the election port");
         }
         self.report(true);
         if !self.mailbox.has_frame()
@@ -392,11 +394,11 @@ impl PeerTask {
             // Log at debug level only: if the server stays unreachable, the next connection attempt will fail and be
             // reported.
             Ended::Gone(error) => {
-                tracing::debug!(sid = %self.sid, peer = %address, %error, "a connection on the election port has ended");
+                tracing::debug!(target: LOG_TARGET, sid = %self.sid, peer = %address, %error, "a connection on the election port has ended");
                 error.to_string()
             }
             Ended::Garbled(error) => {
-                tracing::warn!(sid = %self.sid, peer = %address, error, "closed a server's connection to the election port: it sent invalid data");
+                tracing::warn!(target: LOG_TARGET, sid = %self.sid, peer = %address, error, "closed a server's connection to the election port: it sent invalid data");
                 error
             }
         };
@@ -471,7 +473,7 @@ impl PeerTask {
                             "{malformed} messages in a row are not valid notifications: {error}"
                         ));
                     }
-                    tracing::warn!(sid = %self.sid, peer = %link.address, error, "a notification was dropped");
+                    tracing::warn!(target: LOG_TARGET, sid = %self.sid, peer = %link.address, error, "a notification was dropped");
                 }
             }
         }
