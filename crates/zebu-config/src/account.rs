@@ -1,7 +1,7 @@
 //! Finds the name of the user who runs the server.
 
 /// Returns the user name, or the numeric user id if `/etc/passwd` has no entry for the user.
-pub(crate) fn name() -> String {
+pub fn name() -> String {
     let number = rustix::process::geteuid().as_raw();
     let accounts = std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     find(&accounts, number).unwrap_or_else(|| number.to_string())

@@ -1,6 +1,6 @@
 //! Admin server settings.
 
-use super::console::ConsoleNodes;
+use crate::console::ConsoleNodes;
 
 /// Settings for the admin server, which offers administration and monitoring over HTTP (`admin.*`).
 #[derive(Debug, Clone, PartialEq, Eq)]

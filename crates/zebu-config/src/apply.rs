@@ -3,11 +3,11 @@
 
 use std::num::{NonZeroU32, NonZeroU64};
 
-use super::draft::Draft;
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind};
-use super::settings::Setting;
-use super::value::{Set, decimal};
+use crate::draft::Draft;
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind};
+use crate::settings::Setting;
+use crate::value::{Set, decimal};
 
 impl Set {
     /// Parses the value of `setting` and stores it in `draft`, the configuration being built. Returns the effective
@@ -16,7 +16,7 @@ impl Set {
     /// Invalid values are mostly handled as in Java ZooKeeper. They prevent startup for the few keys that Java's
     /// `QuorumPeerConfig` parses itself. Java reads all other settings as system properties, for which an invalid value
     /// falls back to the default.
-    pub(super) fn apply(&self, draft: &mut Draft, setting: &Setting) -> Result<Option<String>, ConfigError> {
+    pub(crate) fn apply(&self, draft: &mut Draft, setting: &Setting) -> Result<Option<String>, ConfigError> {
         let allowed = match self.set(draft, setting) {
             Ok(in_force) => return Ok(Some(in_force)),
             Err(allowed) => allowed,
@@ -153,7 +153,7 @@ impl Set {
 
 impl Draft {
     /// Adds a notice that an invalid value has been replaced. The `used` argument is the replacement value.
-    pub(super) fn correct(&mut self, setting: &Setting, used: &dyn ToString, why: &'static str) {
+    pub(crate) fn correct(&mut self, setting: &Setting, used: &dyn ToString, why: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,
             NoticeKind::Corrected {
@@ -168,7 +168,7 @@ impl Draft {
     /// Adds a notice that an on/off setting has an unrecognized value. `used` is the value that the server assumes.
     /// `word` is what the operator must write to get the opposite behavior. For example, `forceSync=maybe` leaves
     /// syncing on, so `used` is `yes` and `word` is `no`.
-    pub(super) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
+    pub(crate) fn read_as(&mut self, setting: &Setting, used: &'static str, word: &'static str) {
         self.notices.push(Notice::new(
             &setting.place,
             NoticeKind::ReadAs {

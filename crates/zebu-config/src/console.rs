@@ -3,10 +3,10 @@
 use zebu_tls::ClientAuth;
 use zebu_tree::access;
 
-use super::notice::{Notice, NoticeKind, Place};
-use super::reading::resolve;
-use super::sections::Listen;
-use super::server::Config;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::reading::resolve;
+use crate::sections::Listen;
+use crate::server::Config;
 
 /// Which visitors of the console can read and change nodes (`console.nodes`). The rules of the client ports and the
 /// ACLs apply in addition.
@@ -22,7 +22,7 @@ pub enum ConsoleNodes {
 }
 
 impl ConsoleNodes {
-    pub(super) fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_lowercase().as_str() {
             "all" => Some(Self::All),
             "local" => Some(Self::Local),
@@ -67,7 +67,7 @@ impl Config {
 
 #[cfg(test)]
 mod tests {
-    use crate::config::{SystemProperties, explain};
+    use crate::{SystemProperties, explain};
 
     #[test]
     fn open_console_is_reported_until_the_operator_decides() {

@@ -3,54 +3,54 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::error::ConfigError;
-use super::metrics::MetricsDraft;
-use super::notice::{Notice, NoticeKind, Place};
-use super::observing::ObservingDraft;
-use super::server::Config;
-use super::tls::TlsDraft;
-use super::words::FourLetterWords;
+use crate::error::ConfigError;
+use crate::metrics::MetricsDraft;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::observing::ObservingDraft;
+use crate::server::Config;
+use crate::tls::TlsDraft;
+use crate::words::FourLetterWords;
 
 /// A configuration that is still being built. It also stores values that cannot be interpreted until all lines are
 /// read.
-pub(super) struct Draft {
-    pub(super) config: Config,
-    pub(super) notices: Vec<Notice>,
-    pub(super) client_port: Option<u16>,
-    pub(super) client_host: Option<String>,
-    pub(super) secure_port: Option<u16>,
-    pub(super) secure_host: Option<String>,
-    pub(super) min_session_timeout_ms: Option<u32>,
-    pub(super) max_session_timeout_ms: Option<u32>,
-    pub(super) jute_extra_bytes: Option<u32>,
-    pub(super) max_write_queue_poll_time_ms: Option<u64>,
-    pub(super) enforce_auth: bool,
-    pub(super) enforced_schemes: Vec<String>,
+pub(crate) struct Draft {
+    pub(crate) config: Config,
+    pub(crate) notices: Vec<Notice>,
+    pub(crate) client_port: Option<u16>,
+    pub(crate) client_host: Option<String>,
+    pub(crate) secure_port: Option<u16>,
+    pub(crate) secure_host: Option<String>,
+    pub(crate) min_session_timeout_ms: Option<u32>,
+    pub(crate) max_session_timeout_ms: Option<u32>,
+    pub(crate) jute_extra_bytes: Option<u32>,
+    pub(crate) max_write_queue_poll_time_ms: Option<u64>,
+    pub(crate) enforce_auth: bool,
+    pub(crate) enforced_schemes: Vec<String>,
     /// Value of `sessionRequireClientSASLAuth`. It overrides `enforce_auth` and `enforced_schemes`.
-    pub(super) requires_client_sasl: bool,
+    pub(crate) requires_client_sasl: bool,
     /// Value of `ensembleAuthName`. It is ignored unless `has_ensemble_scheme` is set.
-    pub(super) ensemble_names: Vec<String>,
-    pub(super) has_ensemble_scheme: bool,
+    pub(crate) ensemble_names: Vec<String>,
+    pub(crate) has_ensemble_scheme: bool,
     /// `ssl.X`
-    pub(super) client_tls: TlsDraft,
+    pub(crate) client_tls: TlsDraft,
     /// `ssl.quorum.X`
-    pub(super) quorum_tls: TlsDraft,
+    pub(crate) quorum_tls: TlsDraft,
     /// `metricsProvider.X`
-    pub(super) metrics: MetricsDraft,
+    pub(crate) metrics: MetricsDraft,
     /// `fips-mode`
-    pub(super) fips_mode: Option<bool>,
+    pub(crate) fips_mode: Option<bool>,
     /// Line number of each key in the dynamic configuration file.
-    pub(super) dynamic_lines: BTreeMap<String, u32>,
+    pub(crate) dynamic_lines: BTreeMap<String, u32>,
     /// Path of the `.dynamic.kept` file in the data directory, if the member list was loaded from it. The server saves
     /// the list there after a membership change if it cannot write next to `zoo.cfg`.
-    pub(super) kept_list: Option<PathBuf>,
-    pub(super) observing: ObservingDraft,
+    pub(crate) kept_list: Option<PathBuf>,
+    pub(crate) observing: ObservingDraft,
     /// Unknown items in the list of allowed four-letter commands.
-    pub(super) strange_words: Vec<String>,
+    pub(crate) strange_words: Vec<String>,
 }
 
 impl Draft {
-    pub(super) fn new(config: Config, notices: Vec<Notice>) -> Self {
+    pub(crate) fn new(config: Config, notices: Vec<Notice>) -> Self {
         Self {
             notices,
             client_port: config.client.map(|listen| listen.port),
@@ -79,7 +79,7 @@ impl Draft {
     }
 
     /// Sorts the notices. Notices about `zoo.cfg` come last, in line order.
-    pub(super) fn sort_notices(&mut self) {
+    pub(crate) fn sort_notices(&mut self) {
         let file = self.config.file.as_ref();
         self.notices.sort_by_key(|notice| match &notice.place {
             Place::File { path, line } if Some(path) == file => *line,
@@ -87,13 +87,13 @@ impl Draft {
         });
     }
 
-    pub(super) fn set_four_letter_words(&mut self, list: &str) {
+    pub(crate) fn set_four_letter_words(&mut self, list: &str) {
         (self.config.four_letter_words, self.strange_words) = FourLetterWords::from_list(list);
     }
 
     /// Returns an error for a missing key. If the file contains an unknown key with a similar name, the error points it
     /// out as a likely typo.
-    pub(super) fn missing(&self, key: &'static str, why: &'static str) -> ConfigError {
+    pub(crate) fn missing(&self, key: &'static str, why: &'static str) -> ConfigError {
         let misspelt = self.notices.iter().find_map(|notice| match &notice.kind {
             NoticeKind::Unknown {
                 key: written,

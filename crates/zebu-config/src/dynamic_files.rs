@@ -32,15 +32,15 @@ use zebu_proto::Sid;
 use zebu_proto::properties::{self, BadEscape, Pair};
 use zebu_proto::quorum::{ConfigVersion, HostPort, QuorumConfig};
 
-use super::replace::{beside, remove, replace};
-use super::server::Config;
-use super::text::{Text, editable};
+use crate::replace::{beside, remove, replace};
+use crate::server::Config;
+use crate::text::{Text, editable};
 
 const LOG_TARGET: &str = "zebu_server::config::dynamic_files";
 
 /// Key under which the `.dynamic.kept` file stores a copy of the member list in `zoo.cfg`. The copy lets the server
 /// detect whether an operator has since edited the list in `zoo.cfg`.
-pub(super) const REPLACED: &str = "replaced";
+pub(crate) const REPLACED: &str = "replaced";
 
 /// Returns a path in the data directory: the configuration file's name with `suffix` appended.
 fn in_data_dir(config_file: &Path, data_dir: &Path, suffix: &str) -> PathBuf {
@@ -48,14 +48,14 @@ fn in_data_dir(config_file: &Path, data_dir: &Path, suffix: &str) -> PathBuf {
 }
 
 /// Returns the two possible paths for the latest proposed member list: next to `zoo.cfg`, or in the data directory.
-pub(super) fn next(config_file: &Path, data_dir: &Path) -> [PathBuf; 2] {
+pub(crate) fn next(config_file: &Path, data_dir: &Path) -> [PathBuf; 2] {
     [beside(config_file, NEXT), in_data_dir(config_file, data_dir, NEXT)]
 }
 
 const NEXT: &str = ".dynamic.next";
 
 /// Returns the path where the committed member list is stored if the server cannot write next to `zoo.cfg`.
-pub(super) fn kept(config_file: &Path, data_dir: &Path) -> PathBuf {
+pub(crate) fn kept(config_file: &Path, data_dir: &Path) -> PathBuf {
     in_data_dir(config_file, data_dir, ".dynamic.kept")
 }
 
@@ -63,7 +63,7 @@ pub(super) fn kept(config_file: &Path, data_dir: &Path) -> PathBuf {
 ///
 /// # Errors
 /// If a file cannot be read or written.
-pub(crate) fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
+pub fn begin(config_file: &Path, config: &Config) -> io::Result<()> {
     let ensemble = &config.ensemble;
     if ensemble.reconfig_enabled && ensemble.dynamic_config_file.is_none() {
         match back_up(config_file) {
@@ -96,7 +96,7 @@ fn back_up(config_file: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// If the file cannot be written.
-pub(crate) fn write_next(config_file: &Path, data_dir: &Path, config: &QuorumConfig) -> io::Result<()> {
+pub fn write_next(config_file: &Path, data_dir: &Path, config: &QuorumConfig) -> io::Result<()> {
     let text = with_version(config);
     let [first, second] = next(config_file, data_dir);
     match replace(&first, text.as_bytes(), None) {
@@ -109,7 +109,7 @@ pub(crate) fn write_next(config_file: &Path, data_dir: &Path, config: &QuorumCon
 ///
 /// # Errors
 /// If an existing file cannot be removed.
-pub(crate) fn remove_next(config_file: &Path, data_dir: &Path) -> io::Result<()> {
+pub fn remove_next(config_file: &Path, data_dir: &Path) -> io::Result<()> {
     next(config_file, data_dir).iter().try_for_each(|next| remove(next))
 }
 
@@ -118,7 +118,7 @@ pub(crate) fn remove_next(config_file: &Path, data_dir: &Path) -> io::Result<()>
 ///
 /// # Errors
 /// If a file cannot be read or written.
-pub(crate) fn write_committed(config_file: &Path, config: &Config, list: &QuorumConfig, own: Sid) -> io::Result<()> {
+pub fn write_committed(config_file: &Path, config: &Config, list: &QuorumConfig, own: Sid) -> io::Result<()> {
     let kept = kept(config_file, &config.data_dir);
     match write_beside(config_file, config, list, own) {
         Err(error) if is_read_only(&error) => {
@@ -183,7 +183,7 @@ fn with_version(config: &QuorumConfig) -> String {
     text
 }
 
-pub(super) fn sorted_lines(config: &QuorumConfig) -> String {
+pub(crate) fn sorted_lines(config: &QuorumConfig) -> String {
     let text = config.to_string();
     let mut lines: Vec<&str> = text.lines().filter(|line| !line.starts_with("version=")).collect();
     lines.sort_unstable();
@@ -239,7 +239,7 @@ mod tests {
     use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
     use super::*;
-    use crate::config::{Listen, Notice, NoticeKind, SystemProperties, reading};
+    use crate::{Listen, Notice, NoticeKind, SystemProperties, reading};
 
     /// A path in a directory where no files can be created.
     const READ_ONLY: &str = "/sys/zoo.cfg";

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 
 use zebu_proto::Sid;
 
-use super::notice::Place;
-use super::one_line::OneLine;
+use crate::notice::Place;
+use crate::one_line::OneLine;
 
 /// A configuration error. The message is a single line that names the setting, the error, and the allowed values.
 #[derive(Debug, thiserror::Error)]
@@ -170,7 +170,7 @@ fn remedy(error: &io::Error) -> &'static str {
 impl ConfigError {
     /// Returns the setting that the user must correct: where it is set, and its key. Returns `None` if the error does
     /// not concern a single setting.
-    pub(super) fn setting(&self) -> Option<(&Place, &str)> {
+    pub(crate) fn setting(&self) -> Option<(&Place, &str)> {
         match self {
             Self::Value { place, key, .. }
             | Self::Address { place, key, .. }

@@ -7,16 +7,16 @@ use std::path::Path;
 
 use zebu_proto::Sid;
 
-use super::draft::Draft;
-use super::error::ConfigError;
-use super::notice::{Level, Notice, NoticeKind, Place};
-use super::one_line::{OneLine, without_password};
-use super::reading::Reading;
-use super::server::Config;
-use super::settings::{Settings, Written};
-use super::system::SystemProperties;
-use super::table::{self, DEFAULTS_OF_JAVA, DefaultOfJava, Found, Key, Meaning, PropertyName};
-use super::text::TextFile;
+use crate::draft::Draft;
+use crate::error::ConfigError;
+use crate::notice::{Level, Notice, NoticeKind, Place};
+use crate::one_line::{OneLine, without_password};
+use crate::reading::Reading;
+use crate::server::Config;
+use crate::settings::{Settings, Written};
+use crate::system::SystemProperties;
+use crate::table::{self, DEFAULTS_OF_JAVA, DefaultOfJava, Found, Key, Meaning, PropertyName};
+use crate::text::TextFile;
 
 /// An annotated configuration. It contains no passwords or other secrets, and none of its strings contain line breaks.
 #[derive(Debug)]

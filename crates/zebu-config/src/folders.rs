@@ -6,19 +6,19 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind, Place};
-use super::one_line::is_invisible;
-use super::server::Config;
-use super::settings::{QUOTES, Setting, has_comment};
-use super::text::TextFile;
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::one_line::is_invisible;
+use crate::server::Config;
+use crate::settings::{QUOTES, Setting, has_comment};
+use crate::text::TextFile;
 
 /// Subdirectory of a data directory that contains the snapshots and logs.
 const DATA: &str = "version-2";
 
 /// Returns the data or log directory that `setting` names. `file` is the configuration file, if the setting was read
 /// from it.
-pub(super) fn find(
+pub(crate) fn find(
     setting: &Setting,
     file: Option<&TextFile>,
     notices: &mut Vec<Notice>,
@@ -119,7 +119,7 @@ fn has(directory: &Path, name: &str) -> bool {
 
 /// Sets `dataLogDir` to `dataDir` if both paths resolve to the same directory. Otherwise, the server would assume that
 /// the directories are separate, and would complain about finding snapshots and logs in the same place.
-pub(super) fn unite(config: &mut Config) {
+pub(crate) fn unite(config: &mut Config) {
     // Return early if the paths are identical, because resolving them would waste dozens of system calls. This is the
     // usual case, since `dataLogDir` defaults to `dataDir`.
     if config.data_dir.as_os_str() == config.data_log_dir.as_os_str() {

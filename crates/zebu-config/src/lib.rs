@@ -1,5 +1,7 @@
 //! The server's configuration: `zoo.cfg`, system properties and defaults.
 //!
+//! This crate is internal. Programs that embed a server use its types as `zebu_server::config`.
+//!
 //! zebu interprets a `zoo.cfg` the same way a Java server does. A line in `zoo.cfg` overrides a system property, which
 //! overrides the default. Java has the same precedence, because it turns unknown lines into system properties that
 //! override any set with `-D`. System properties come from `-D`, and from the variables and shell scripts that Java's
@@ -31,14 +33,16 @@
 //! against each other. The result is a [`Config`] (`server.rs`). Loading opens no ports, and reads only configuration
 //! files, `myid`, and the names of data directories. `dynamic_files.rs` writes the member list after it has changed.
 
+pub mod account;
 mod admin;
 mod apply;
 mod console;
 mod draft;
-pub(crate) mod dynamic_files;
+pub mod dynamic_files;
 mod error;
 mod explain;
 mod folders;
+pub mod jaas;
 mod members;
 mod metrics;
 mod nearest;
@@ -72,8 +76,8 @@ pub use metrics::{MetricNames, Metrics};
 pub use notice::{Level, Notice, NoticeKind, Place};
 pub use observing::{Audit, Log, LogFormat, Spans};
 pub use reading::tls_of_client;
-pub(crate) use reading::{preferred, resolve};
-pub(crate) use redacted::redacted_file;
+pub use reading::{preferred, resolve};
+pub use redacted::redacted_file;
 pub use sections::{
     Auth, ConnectionThrottle, ContainerSweep, Ensemble, LargeRequests, Limits, Listen, Notifications, PeerConnections,
     Purge, RequestThrottle, Sessions, SnapshotCompression, Storage, SuperDigest, Znodes,

@@ -9,29 +9,29 @@ use zebu_proto::Sid;
 use zebu_proto::properties::Pair;
 use zebu_proto::quorum::{ConfigVersion, HostPort, QuorumConfig, Role};
 
-use super::draft::Draft;
-use super::dynamic_files;
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind, Place};
-use super::reading::{beside, resolve};
-use super::sections::{Ensemble, Listen};
-use super::settings::{Settings, with_hint};
-use super::table::Meaning;
-use super::text::{Text, TextFile};
+use crate::draft::Draft;
+use crate::dynamic_files;
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::reading::{beside, resolve};
+use crate::sections::{Ensemble, Listen};
+use crate::settings::{Settings, with_hint};
+use crate::table::Meaning;
+use crate::text::{Text, TextFile};
 
 impl Ensemble {
     /// Returns the TLS client address from this server's `server.N` line.
     ///
     /// Uses the list in `zoo.cfg`, even if a saved list has superseded it. Saved lists never contain TLS client
     /// addresses, and membership changes do not move the TLS client port.
-    pub(super) fn secure_client_of(&self, sid: Sid) -> Option<&HostPort> {
+    pub(crate) fn secure_client_of(&self, sid: Sid) -> Option<&HostPort> {
         self.listed.members.get(&sid)?.secure_client.as_ref()
     }
 }
 
 impl Draft {
     /// Reads the member list from `zoo.cfg`, or from the dynamic configuration file that `zoo.cfg` names.
-    pub(super) fn finish_membership(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn finish_membership(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let several = self.config.ensemble.multi_address;
         let mut membership = QuorumConfig::default();
         let dynamic_file = self.config.ensemble.dynamic_config_file.clone();
@@ -117,7 +117,7 @@ impl Draft {
     /// Reads this server's id from `myid`. If the server's line in the member list has a client port, uses that port.
     ///
     /// Source: `QuorumPeerConfig.setupMyId`, `setupClientPort`.
-    pub(super) fn finish_server_id(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn finish_server_id(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let Some(sid) = read_my_id(&self.config.data_dir, !self.config.is_distributed())? else {
             return Ok(());
         };
@@ -183,7 +183,7 @@ impl Draft {
     /// Sets this server's role. The role in the member list overrides `peerType`.
     ///
     /// Source: `QuorumPeerConfig.setupPeerType`.
-    pub(super) fn finish_role(&mut self, settings: &Settings) {
+    pub(crate) fn finish_role(&mut self, settings: &Settings) {
         let ensemble = &mut self.config.ensemble;
         let own = self
             .config
@@ -203,7 +203,7 @@ impl Draft {
     /// ensemble member has no client port, assigns it one on the loopback address.
     ///
     /// Source: `QuorumPeerConfig.checkValidity`, `QuorumPeer.start`, `SessionTrackerImpl`.
-    pub(super) fn check_ensemble(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn check_ensemble(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let config = &self.config;
         if !config.is_distributed() {
             if config.client.is_some() || config.secure_client.is_some() {
@@ -320,7 +320,7 @@ impl Draft {
 
     /// Returns the file and line where `key` is set in the configured member list (in `zoo.cfg` or its dynamic
     /// configuration file). Ignores any newer list that the server has saved in the data directory.
-    pub(super) fn listed_place(&self, settings: &Settings, key: &str) -> Place {
+    pub(crate) fn listed_place(&self, settings: &Settings, key: &str) -> Place {
         match &self.config.ensemble.dynamic_config_file {
             Some(path) => Place::File {
                 path: path.clone(),

@@ -2,8 +2,8 @@
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, TlsSettings};
 
-use super::sections::Listen;
-use super::tls::TlsDraft;
+use crate::sections::Listen;
+use crate::tls::TlsDraft;
 
 /// Settings for the Prometheus metrics. They do not affect the four-letter command `mntr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub enum MetricNames {
 
 impl Metrics {
     /// Default for `metricsProvider.httpPort`.
-    pub(super) const HTTP_PORT: u16 = 7000;
+    pub(crate) const HTTP_PORT: u16 = 7000;
 }
 
 impl Default for Metrics {
@@ -60,20 +60,20 @@ impl Default for Metrics {
 }
 
 /// Skips host name verification for the certificates of clients that scrape metrics.
-pub(super) const ANY_CLIENT: HostNames = HostNames {
+pub(crate) const ANY_CLIENT: HostNames = HostNames {
     of_servers: Mismatch::Ignored,
     of_clients: Mismatch::Ignored,
 };
 
 /// The `metricsProvider.*` settings read so far.
 #[derive(Default)]
-pub(super) struct MetricsDraft {
-    pub(super) host: Option<String>,
-    pub(super) http_port: Option<u16>,
-    pub(super) https_port: Option<u16>,
-    pub(super) tls: TlsDraft,
+pub(crate) struct MetricsDraft {
+    pub(crate) host: Option<String>,
+    pub(crate) http_port: Option<u16>,
+    pub(crate) https_port: Option<u16>,
+    pub(crate) tls: TlsDraft,
     /// Whether metrics clients must present a certificate (`ssl.need.client.auth`), and whether they are asked for one
     /// (`ssl.want.client.auth`).
-    pub(super) needs_certificate: Option<bool>,
-    pub(super) wants_certificate: Option<bool>,
+    pub(crate) needs_certificate: Option<bool>,
+    pub(crate) wants_certificate: Option<bool>,
 }

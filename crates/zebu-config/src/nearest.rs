@@ -9,7 +9,7 @@ const NAME_CHARS_MAX: usize = 80;
 ///
 /// The maximum distance is 40% of the length of `name`, but at least 1 and at most 8. Case is ignored, and swapping two
 /// adjacent letters counts as one edit.
-pub(super) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub(crate) fn nearest<'a>(name: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let length = name.chars().take(NAME_CHARS_MAX + 1).count();
     if length > NAME_CHARS_MAX {
         return None;

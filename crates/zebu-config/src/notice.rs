@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::one_line::{OneLine, without_password};
+use crate::one_line::{OneLine, without_password};
 
 /// Where a setting comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -246,7 +246,7 @@ pub enum NoticeKind {
 }
 
 impl Notice {
-    pub(super) fn new(place: &Place, kind: NoticeKind) -> Self {
+    pub(crate) fn new(place: &Place, kind: NoticeKind) -> Self {
         Self {
             place: place.clone(),
             kind,
@@ -295,7 +295,7 @@ impl Notice {
 impl NoticeKind {
     /// Returns the name of the setting that this notice refers to, or `None` if the notice concerns a file or the whole
     /// configuration. Depending on the notice, the name is canonical or spelled as the user wrote it.
-    pub(super) fn key(&self) -> Option<&str> {
+    pub(crate) fn key(&self) -> Option<&str> {
         match self {
             Self::Unknown { key, .. }
             | Self::NotSupported { key, .. }

@@ -45,8 +45,8 @@ impl Default for Spans {
 
 /// Returns the URL to which spans are sent, given the base URL of a collector. Returns `None` if zebu does not support
 /// the URL.
-pub(super) fn spans_endpoint(collector: &str) -> Option<String> {
-    let uri: hyper::Uri = collector.parse().ok()?;
+pub(crate) fn spans_endpoint(collector: &str) -> Option<String> {
+    let uri: http::Uri = collector.parse().ok()?;
     let is_usable = uri.scheme_str() == Some("http") && uri.host().is_some() && uri.query().is_none();
     // Omit the user name and password, because the URL is written to the log.
     let server = uri.authority()?.as_str().rsplit('@').next()?;
@@ -66,14 +66,14 @@ pub struct Audit {
 /// Holds `log.dir` while the configuration is being loaded. The setting is needed only to resolve the audit log's path,
 /// so it is not part of the final configuration.
 #[derive(Default)]
-pub(super) struct ObservingDraft {
+pub(crate) struct ObservingDraft {
     /// `log.dir`
-    pub(super) log_dir: Option<PathBuf>,
+    pub(crate) log_dir: Option<PathBuf>,
 }
 
 impl ObservingDraft {
     /// Prepends `log.dir` to the audit log path if the path is relative.
-    pub(super) fn finish(&self, audit: &mut Audit) {
+    pub(crate) fn finish(&self, audit: &mut Audit) {
         if let Some(file) = &mut audit.file {
             let dir = self.log_dir.as_deref().unwrap_or(Path::new("."));
             *file = dir.join(&file);

@@ -4,7 +4,7 @@ use std::fmt::{self, Display, Write};
 
 /// Displays a value with invisible characters escaped. This lets users see what is wrong with the value, and keeps text
 /// from files or environment variables from forging log lines.
-pub(super) struct OneLine<T>(pub(super) T);
+pub(crate) struct OneLine<T>(pub(crate) T);
 
 impl<T: Display> Display for OneLine<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -14,7 +14,7 @@ impl<T: Display> Display for OneLine<T> {
 
 /// Returns whether a character is invisible, not counting the ordinary space. Invisible characters often end up in
 /// values that are copied from a web page.
-pub(super) fn is_invisible(c: char) -> bool {
+pub(crate) fn is_invisible(c: char) -> bool {
     c != ' ' && c.is_whitespace()
         || c.is_control()
         || matches!(c, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')

@@ -7,14 +7,14 @@
 
 use zebu_tls::ClientAuth;
 
-use super::draft::Draft;
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind, Place};
-use super::reading::beside;
-use super::sections::Listen;
-use super::server::Config;
-use super::settings::{Setting, Settings};
-use super::table::Meaning;
+use crate::draft::Draft;
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::reading::beside;
+use crate::sections::Listen;
+use crate::server::Config;
+use crate::settings::{Setting, Settings};
+use crate::table::Meaning;
 
 fn uses_client_tls(config: &Config) -> bool {
     config.secure_client.is_some() || config.client_tls.port_unification
@@ -93,7 +93,7 @@ fn is_of_quorum_sasl(key: &str) -> bool {
 
 impl Draft {
     /// Fills in missing TLS and SASL settings, and checks that all of them are consistent.
-    pub(super) fn finish_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn finish_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let client_tls = std::mem::take(&mut self.client_tls);
         let names = client_tls.names_of_clients();
         let tls = &mut self.config.client_tls.settings;
@@ -174,7 +174,7 @@ impl Draft {
 
     /// Returns an error if an enabled security feature needs a file that is not configured, or if the two client ports
     /// conflict. Adds notices for security settings that have no effect.
-    pub(super) fn check_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn check_protection(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         self.check_client_ports(settings)?;
         self.close_port_without_key(settings);
         self.check_files(settings)?;
@@ -246,7 +246,7 @@ impl Draft {
 
     /// Checks that the configuration names all key stores and other files that the enabled security features need.
     /// Without these files, Java ZooKeeper starts, but refuses all connections.
-    pub(super) fn check_files(&self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn check_files(&self, settings: &Settings) -> Result<(), ConfigError> {
         let config = &self.config;
         let clients = &config.client_tls.settings;
         let quorum = &config.ensemble.tls.settings;

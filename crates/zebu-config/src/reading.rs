@@ -7,17 +7,17 @@ use std::path::Path;
 use zebu_sasl::JaasFile;
 use zebu_tls::{ClientAuth, TlsSettings};
 
-use super::draft::Draft;
-use super::error::ConfigError;
-use super::folders;
-use super::metrics::{ANY_CLIENT, Metrics};
-use super::notice::{Notice, NoticeKind, Place};
-use super::sections::Listen;
-use super::server::Config;
-use super::settings::Settings;
-use super::system::{Property, SystemProperties, Unevaluated};
-use super::table::{self, PREFIX};
-use super::text::TextFile;
+use crate::draft::Draft;
+use crate::error::ConfigError;
+use crate::folders;
+use crate::metrics::{ANY_CLIENT, Metrics};
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::sections::Listen;
+use crate::server::Config;
+use crate::settings::Settings;
+use crate::system::{Property, SystemProperties, Unevaluated};
+use crate::table::{self, PREFIX};
+use crate::text::TextFile;
 
 impl Config {
     /// Loads and checks the configuration from `properties` and, if given, the file `path`.
@@ -38,7 +38,7 @@ impl Config {
 
 /// Reads and validates the configuration, but skips the final security checks in `check_protection`, such as whether
 /// the required key stores are configured.
-pub(super) fn read(path: Option<&Path>, properties: &SystemProperties) -> Result<(Draft, Settings), ConfigError> {
+pub(crate) fn read(path: Option<&Path>, properties: &SystemProperties) -> Result<(Draft, Settings), ConfigError> {
     let mut reading = Reading::begin(path, properties)?;
     if let Some(error) = reading.apply().into_iter().next() {
         return Err(error);
@@ -49,19 +49,19 @@ pub(super) fn read(path: Option<&Path>, properties: &SystemProperties) -> Result
 
 /// A partly loaded configuration. It remains available after an error, so that `explain` can report the settings read
 /// so far. In contrast, [`read`] returns only the error.
-pub(super) struct Reading {
-    pub(super) draft: Draft,
-    pub(super) settings: Settings,
+pub(crate) struct Reading {
+    pub(crate) draft: Draft,
+    pub(crate) settings: Settings,
     file: Option<TextFile>,
     /// Errors from the files with JVM options.
     errors: Vec<ConfigError>,
     /// Effective values, by key.
-    pub(super) in_force: BTreeMap<String, String>,
+    pub(crate) in_force: BTreeMap<String, String>,
 }
 
 impl Reading {
     /// Reads the configuration file and the system properties, and determines the effective value of each key.
-    pub(super) fn begin(path: Option<&Path>, properties: &SystemProperties) -> Result<Self, ConfigError> {
+    pub(crate) fn begin(path: Option<&Path>, properties: &SystemProperties) -> Result<Self, ConfigError> {
         let folder = path.map(|path| path.parent().filter(|folder| !folder.as_os_str().is_empty()));
         let properties = properties.collect(folder.map(|folder| folder.unwrap_or(Path::new("."))));
         let mut notices = properties.notices;
@@ -96,7 +96,7 @@ impl Reading {
     }
 
     /// Parses the values of all settings. Returns an error for each invalid value.
-    pub(super) fn apply(&mut self) -> Vec<ConfigError> {
+    pub(crate) fn apply(&mut self) -> Vec<ConfigError> {
         let mut errors = std::mem::take(&mut self.errors);
         for (key, setting) in self.settings.in_order() {
             let Some(set) = setting.row.meaning.set() else { continue };
@@ -110,7 +110,7 @@ impl Reading {
     }
 
     /// Checks that the settings are consistent with each other, and reads the member list.
-    pub(super) fn finish(&mut self) -> Result<(), ConfigError> {
+    pub(crate) fn finish(&mut self) -> Result<(), ConfigError> {
         self.draft.finish(&self.settings, self.file.as_ref())?;
         self.draft.sort_notices();
         let sasl = &mut self.draft.config.sasl;
@@ -293,7 +293,7 @@ impl Draft {
     ///
     /// Source: `PrometheusMetricsProvider.configure`. Java ZooKeeper 3.9 has no HTTPS port. If two different ports are
     /// set, Java ZooKeeper 3.10 opens only the HTTPS port, but zebu opens both.
-    pub(super) fn finish_metrics(&mut self, settings: &Settings) -> Result<(), ConfigError> {
+    pub(crate) fn finish_metrics(&mut self, settings: &Settings) -> Result<(), ConfigError> {
         let draft = std::mem::take(&mut self.metrics);
         let http_port = match (draft.http_port, draft.https_port) {
             (None, None) => Some(Metrics::HTTP_PORT),
@@ -362,7 +362,7 @@ pub fn tls_of_client<'a>(
 }
 
 /// Returns an error for a value of `key` that contradicts other settings.
-pub(super) fn beside(settings: &Settings, key: &str, allowed: String) -> ConfigError {
+pub(crate) fn beside(settings: &Settings, key: &str, allowed: String) -> ConfigError {
     match settings.get(key) {
         Some(setting) => setting.refuse(allowed),
         None => ConfigError::Value {
@@ -377,7 +377,7 @@ pub(super) fn beside(settings: &Settings, key: &str, allowed: String) -> ConfigE
 /// Builds the listen address from the port and host settings.
 ///
 /// Source: `QuorumPeerConfig.parseProperties`.
-pub(super) fn listen(
+pub(crate) fn listen(
     [port_key, host_key]: [&'static str; 2],
     port: Option<u16>,
     host: Option<&str>,
@@ -410,7 +410,7 @@ pub(super) fn listen(
 /// address.
 ///
 /// Source: `InetAddress.getByName`.
-pub(crate) fn resolve(host: &str) -> std::io::Result<IpAddr> {
+pub fn resolve(host: &str) -> std::io::Result<IpAddr> {
     if host.is_empty() {
         return Ok(Ipv4Addr::LOCALHOST.into());
     }
@@ -423,7 +423,7 @@ pub(crate) fn resolve(host: &str) -> std::io::Result<IpAddr> {
 }
 
 /// Picks one of a host's addresses: the first IPv4 address, as in Java, or else the first address.
-pub(crate) fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
+pub fn preferred(addresses: &[IpAddr]) -> Option<IpAddr> {
     let four = addresses.iter().find(|address| address.is_ipv4());
     four.or(addresses.first()).copied()
 }

@@ -6,15 +6,15 @@ use std::path::Path;
 
 use zebu_proto::properties;
 
-use super::nearest::nearest;
-use super::one_line::without_password;
-use super::table::{by_key, is_secret};
-use super::text::{Text, read_bytes};
+use crate::nearest::nearest;
+use crate::one_line::without_password;
+use crate::table::{by_key, is_secret};
+use crate::text::{Text, read_bytes};
 
 const HIDDEN: &str = "***";
 
 /// Returns the text of the file with `***` in place of each possible secret, or `None` if the file cannot be read.
-pub(crate) fn redacted_file(path: &Path) -> Option<String> {
+pub fn redacted_file(path: &Path) -> Option<String> {
     redacted(&Text::decode(read_bytes(path).ok()?).whole())
 }
 

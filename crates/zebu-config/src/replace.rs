@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use zebu_store::{Disk as _, RealDisk};
 
 /// Returns `path` with `suffix` appended to the file name.
-pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
+pub(crate) fn beside(path: &Path, suffix: &str) -> PathBuf {
     let mut name = OsString::from(path);
     name.push(suffix);
     name.into()
@@ -23,7 +23,7 @@ pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
 ///
 /// # Errors
 /// If the file cannot be written, in which case the old file is unchanged, or if the directory cannot be synced.
-pub(super) fn replace(path: &Path, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, bytes: &[u8], model: Option<&Path>) -> io::Result<()> {
     let temporary = beside(path, ".tmp");
     let written = create(&temporary, model).and_then(|mut file| {
         file.write_all(bytes)?;
@@ -80,7 +80,7 @@ const fn for_another_group(mode: u32) -> u32 {
 ///
 /// # Errors
 /// If an existing file cannot be removed.
-pub(super) fn remove(path: &Path) -> io::Result<()> {
+pub(crate) fn remove(path: &Path) -> io::Result<()> {
     match fs::remove_file(path) {
         Ok(()) => sync_folder_of(path),
         // Succeed if the file is already gone. Checking for `NotFound` is not enough, because a read-only file system

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use zebu_proto::DigestAlgorithm;
 use zebu_proto::quorum::{QuorumConfig, Role};
 
-use super::security::{QuorumSasl, QuorumTls};
+use crate::security::{QuorumSasl, QuorumTls};
 
 /// An address to listen on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -114,7 +114,7 @@ impl Default for LargeRequests {
 
 impl LargeRequests {
     /// 100 MiB.
-    pub(super) const MAX_BYTES_DEFAULT: u32 = 100 * 1024 * 1024;
+    pub(crate) const MAX_BYTES_DEFAULT: u32 = 100 * 1024 * 1024;
 }
 
 /// Limits on the number of requests in flight, and rules for queued requests (Java's `RequestThrottler`).
@@ -535,7 +535,7 @@ impl Default for PeerConnections {
 }
 
 impl PeerConnections {
-    pub(super) const CONNECT_TIMEOUT_MS_DEFAULT: u32 = 5000;
+    pub(crate) const CONNECT_TIMEOUT_MS_DEFAULT: u32 = 5000;
 }
 
 /// Intervals at which a server resends its vote during an election.
@@ -560,9 +560,9 @@ impl Default for Notifications {
 
 impl Ensemble {
     /// Default for `snapshotSizeFactor`.
-    pub(super) const SNAPSHOT_SIZE_FACTOR_DEFAULT: f64 = 0.33;
+    pub(crate) const SNAPSHOT_SIZE_FACTOR_DEFAULT: f64 = 0.33;
     /// Minimum value for `commitLogCount`.
-    pub(super) const COMMIT_LOG_COUNT_MIN: u32 = 500;
+    pub(crate) const COMMIT_LOG_COUNT_MIN: u32 = 500;
 }
 
 impl Default for Ensemble {
@@ -600,11 +600,11 @@ impl Default for Ensemble {
 }
 
 /// Converts a limit from a configuration file, where 0 means no limit.
-pub(super) const fn limit32(value: u32) -> Option<NonZeroU32> {
+pub(crate) const fn limit32(value: u32) -> Option<NonZeroU32> {
     NonZeroU32::new(value)
 }
 
 /// Like [`limit32`], for 64-bit limits.
-pub(super) const fn limit64(value: u64) -> Option<NonZeroU64> {
+pub(crate) const fn limit64(value: u64) -> Option<NonZeroU64> {
     NonZeroU64::new(value)
 }

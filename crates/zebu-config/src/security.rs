@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use zebu_proto::Secret;
 use zebu_tls::{HostNames, Mismatch, TlsSettings};
 
-use super::reading::preferred;
-use super::system::SystemProperties;
+use crate::reading::preferred;
+use crate::system::SystemProperties;
 
 /// TLS on the client ports. The [`Config::secure_client`](super::Config::secure_client) port accepts only TLS.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -41,7 +41,7 @@ pub struct QuorumTls {
 
 impl QuorumTls {
     /// Default for `ssl.quorum.handshakeDetectionTimeoutMillis`.
-    pub(super) const DETECTION_TIMEOUT_MS_DEFAULT: u32 = 5000;
+    pub(crate) const DETECTION_TIMEOUT_MS_DEFAULT: u32 = 5000;
 
     /// Returns whether this server accepts TLS connections from other servers.
     #[must_use]

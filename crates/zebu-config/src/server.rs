@@ -5,14 +5,14 @@ use std::path::{Path, PathBuf};
 
 use zebu_proto::Sid;
 
-use super::admin::Admin;
-use super::metrics::Metrics;
-use super::observing::{Audit, Log, Spans};
-use super::sections::{
+use crate::admin::Admin;
+use crate::metrics::Metrics;
+use crate::observing::{Audit, Log, Spans};
+use crate::sections::{
     Auth, ConnectionThrottle, Ensemble, Limits, Listen, Purge, RequestThrottle, Sessions, Storage, Znodes, limit64,
 };
-use super::security::{ClientTls, Sasl};
-use super::words::FourLetterWords;
+use crate::security::{ClientTls, Sasl};
+use crate::words::FourLetterWords;
 
 /// A server's configuration. A process can run several servers, each with its own `Config`.
 ///
@@ -200,7 +200,7 @@ impl Config {
 
     /// Sets the tick length and the session timeouts that depend on it: a minimum of 2 ticks and a maximum of 20.
     #[must_use]
-    pub(super) fn with_tick_time(mut self, tick_time_ms: u32) -> Self {
+    pub(crate) fn with_tick_time(mut self, tick_time_ms: u32) -> Self {
         self.tick_time_ms = tick_time_ms;
         self.sessions.min_timeout_ms = tick_time_ms.saturating_mul(2);
         self.sessions.max_timeout_ms = tick_time_ms.saturating_mul(20);

@@ -6,21 +6,21 @@ use std::path::Path;
 
 use zebu_proto::properties::Pair;
 
-use super::error::ConfigError;
-use super::nearest::nearest;
-use super::notice::{Notice, NoticeKind, Place};
-use super::one_line::is_invisible;
-use super::system::Property;
-use super::table::{self, Found, Key, Meaning, PREFIX, PropertyName};
+use crate::error::ConfigError;
+use crate::nearest::nearest;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::one_line::is_invisible;
+use crate::system::Property;
+use crate::table::{self, Found, Key, Meaning, PREFIX, PropertyName};
 
 /// A key and its effective value.
 #[derive(Clone)]
-pub(super) struct Setting {
-    pub(super) row: &'static Key,
-    pub(super) place: Place,
+pub(crate) struct Setting {
+    pub(crate) row: &'static Key,
+    pub(crate) place: Place,
     /// The key or system property as written.
-    pub(super) spelled: String,
-    pub(super) value: String,
+    pub(crate) spelled: String,
+    pub(crate) value: String,
     strength: Strength,
 }
 
@@ -57,7 +57,7 @@ enum Source {
 
 impl Setting {
     /// Returns the error for an invalid value.
-    pub(super) fn refuse(&self, allowed: impl Into<String>) -> ConfigError {
+    pub(crate) fn refuse(&self, allowed: impl Into<String>) -> ConfigError {
         ConfigError::Value {
             place: self.place.clone(),
             key: self.spelled.clone(),
@@ -68,42 +68,42 @@ impl Setting {
 
     /// Takes a description of the allowed values, for an error message, and appends a hint if the configured value has
     /// a common mistake such as quotes or a trailing comment. See [`with_hint`].
-    pub(super) fn with_hint(&self, allowed: String) -> String {
+    pub(crate) fn with_hint(&self, allowed: String) -> String {
         with_hint(&self.value, allowed)
     }
 }
 
 /// All effective settings, by key. Numbered keys are stored with their actual number, for example as `server.1` rather
 /// than under the generic name `server.N`.
-pub(super) struct Settings {
+pub(crate) struct Settings {
     effective: BTreeMap<String, Setting>,
     /// All settings that were read, whether or not they take effect: first the system properties, then the
     /// configuration file's lines.
-    pub(super) written: Vec<Written>,
+    pub(crate) written: Vec<Written>,
 }
 
 /// A setting as written, whether or not it takes effect.
-pub(super) struct Written {
-    pub(super) place: Place,
+pub(crate) struct Written {
+    pub(crate) place: Place,
     /// Name of the key or system property, as written by the user.
-    pub(super) spelled: String,
-    pub(super) value: String,
+    pub(crate) spelled: String,
+    pub(crate) value: String,
     /// The matching entry in the table of known keys. `None` if the key is unknown or is set in the wrong place, for
     /// example in a JVM option instead of `zoo.cfg`.
-    pub(super) known: Option<Known>,
+    pub(crate) known: Option<Known>,
 }
 
 /// A setting's row in the key table, and its priority.
-pub(super) struct Known {
-    pub(super) row: &'static Key,
+pub(crate) struct Known {
+    pub(crate) row: &'static Key,
     /// The key under which the setting is stored in [`Settings`].
-    pub(super) key: String,
+    pub(crate) key: String,
     strength: Strength,
 }
 
 impl Settings {
     /// Combines `properties` and the lines of `file`. Notices are added to `notices`.
-    pub(super) fn collect(properties: &[Property], file: Option<(&Path, &[Pair])>, notices: &mut Vec<Notice>) -> Self {
+    pub(crate) fn collect(properties: &[Property], file: Option<(&Path, &[Pair])>, notices: &mut Vec<Notice>) -> Self {
         let mut collector = Collector {
             settings: BTreeMap::new(),
             written: Vec::new(),
@@ -124,12 +124,12 @@ impl Settings {
         Self { effective, written }
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Setting> {
+    pub(crate) fn get(&self, key: &str) -> Option<&Setting> {
         self.effective.get(key)
     }
 
     /// Returns all settings with their keys, in the order in which they were read.
-    pub(super) fn in_order(&self) -> Vec<(&str, &Setting)> {
+    pub(crate) fn in_order(&self) -> Vec<(&str, &Setting)> {
         let mut settings: Vec<_> = self
             .effective
             .iter()
@@ -140,14 +140,14 @@ impl Settings {
     }
 
     /// Returns whether this value takes effect, meaning that no other value for the key has a higher priority.
-    pub(super) fn has_effect(&self, known: &Known) -> bool {
+    pub(crate) fn has_effect(&self, known: &Known) -> bool {
         // Each value for a key has a unique priority, so equal priorities mean that `known` is the value in effect.
         self.get(&known.key)
             .is_some_and(|setting| setting.strength == known.strength)
     }
 
     /// Returns where a key is set.
-    pub(super) fn place(&self, key: &str) -> Place {
+    pub(crate) fn place(&self, key: &str) -> Place {
         self.get(key).map_or(Place::Default, |setting| setting.place.clone())
     }
 }
@@ -404,11 +404,11 @@ fn superseded(loser: &Setting, winner: &Setting) -> Option<NoticeKind> {
 }
 
 /// Quotation marks, including those used by word processors and web pages.
-pub(super) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
+pub(crate) const QUOTES: [char; 7] = ['"', '\'', '`', '“', '”', '‘', '’'];
 
 /// Adds a hint to an error message if the value contains a typical mistake: a comment, quotes, or an invisible
 /// character.
-pub(super) fn with_hint(value: &str, mut allowed: String) -> String {
+pub(crate) fn with_hint(value: &str, mut allowed: String) -> String {
     if has_comment(value) {
         allowed.push_str("; a comment needs a line of its own");
     } else if value.starts_with(QUOTES) {
@@ -424,12 +424,12 @@ pub(super) fn with_hint(value: &str, mut allowed: String) -> String {
 
 /// Returns whether the value seems to end with an inline comment. Configuration files do not support inline comments,
 /// so such text becomes part of the value.
-pub(super) fn has_comment(value: &str) -> bool {
+pub(crate) fn has_comment(value: &str) -> bool {
     value.starts_with('#') || [" #", "\t#", " //", "\t//"].iter().any(|start| value.contains(start))
 }
 
 /// Returns the known key that is most similar to `key`.
-pub(super) fn nearest_key(key: &str) -> Option<&'static str> {
+pub(crate) fn nearest_key(key: &str) -> Option<&'static str> {
     let key = key.strip_prefix(PREFIX).unwrap_or(key);
     // Numbered keys such as `server.1` are listed under a generic name, `server.N`. Replace a trailing number with `N`
     // before searching for a similar key. For example, the typo `sever.1` becomes `sever.N`.

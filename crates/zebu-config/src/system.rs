@@ -8,11 +8,11 @@ use std::path::Path;
 
 use zebu_proto::text::decode;
 
-pub(super) use self::unevaluated::Unevaluated;
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind, Place};
-use super::shell::{Assigned, Outlook, UNKNOWN, Variables};
-use super::text::read_bytes;
+pub(crate) use self::unevaluated::Unevaluated;
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind, Place};
+use crate::shell::{Assigned, Outlook, UNKNOWN, Variables};
+use crate::text::read_bytes;
 
 /// Environment variables that hold JVM options, lowest priority first.
 ///
@@ -74,7 +74,7 @@ const OPTIONS_WITH_ARGUMENT: [&str; 10] = [
 /// A server's system properties, lowest priority first.
 ///
 /// ```
-/// use zebu_server::config::SystemProperties;
+/// use zebu_config::SystemProperties;
 ///
 /// let mut properties = SystemProperties::default();
 /// properties.add_argument("zookeeper.snapCount=5000");
@@ -93,21 +93,21 @@ pub struct SystemProperties {
 /// The system properties from all sources, lowest priority first. Also holds notices for the user about input that was
 /// ignored or malformed, such as the JVM option `-Xmx1g` or an unclosed quote.
 #[derive(Debug, Default)]
-pub(super) struct Properties {
-    pub(super) list: Vec<Property>,
-    pub(super) notices: Vec<Notice>,
+pub(crate) struct Properties {
+    pub(crate) list: Vec<Property>,
+    pub(crate) notices: Vec<Notice>,
     /// The parts of scripts that may set protection, but need a shell.
-    pub(super) unevaluated: Vec<Unevaluated>,
+    pub(crate) unevaluated: Vec<Unevaluated>,
     /// Errors from files with options that cannot be read.
-    pub(super) errors: Vec<ConfigError>,
+    pub(crate) errors: Vec<ConfigError>,
 }
 
 /// A system property.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Property {
-    pub(super) place: Place,
-    pub(super) name: String,
-    pub(super) value: String,
+pub(crate) struct Property {
+    pub(crate) place: Place,
+    pub(crate) name: String,
+    pub(crate) value: String,
 }
 
 /// Shows only the names of variables and arguments. Their values are hidden, because they may contain passwords.
@@ -189,7 +189,7 @@ impl SystemProperties {
     }
 
     /// Collects the properties from all sources, including scripts such as `java.env` in `folder`.
-    pub(super) fn collect(&self, folder: Option<&Path>) -> Properties {
+    pub(crate) fn collect(&self, folder: Option<&Path>) -> Properties {
         let mut properties = Properties::default();
         let environment = |name: &str| {
             let given = self.variables.iter().find(|(given, _)| *given == name);

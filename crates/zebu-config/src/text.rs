@@ -7,23 +7,23 @@ use std::path::Path;
 
 use zebu_proto::properties::{self, Pair};
 use zebu_proto::text::Encoding;
-pub(super) use zebu_proto::text::Text;
+pub(crate) use zebu_proto::text::Text;
 
-use super::error::ConfigError;
-use super::notice::{Notice, NoticeKind, Place};
+use crate::error::ConfigError;
+use crate::notice::{Notice, NoticeKind, Place};
 
 /// Maximum configuration file size. Typical files are a few KiB.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// A Java properties file.
-pub(super) struct TextFile {
-    pub(super) pairs: Vec<Pair>,
+pub(crate) struct TextFile {
+    pub(crate) pairs: Vec<Pair>,
     text: Text,
 }
 
 impl TextFile {
     /// Reads the file at `path`. Adds a notice if Java ZooKeeper would decode the file differently.
-    pub(super) fn read(path: &Path, notices: &mut Vec<Notice>) -> Result<Self, ConfigError> {
+    pub(crate) fn read(path: &Path, notices: &mut Vec<Notice>) -> Result<Self, ConfigError> {
         let text = Text::decode(read_bytes(path)?);
         let at = |line| Place::File {
             path: path.to_owned(),
@@ -42,7 +42,7 @@ impl TextFile {
     }
 
     /// Returns all key-value pairs that take effect. If a key is repeated, only its last value takes effect.
-    pub(super) fn last_pairs(self, path: &Path, notices: &mut Vec<Notice>) -> Vec<Pair> {
+    pub(crate) fn last_pairs(self, path: &Path, notices: &mut Vec<Notice>) -> Vec<Pair> {
         let mut pairs = BTreeMap::new();
         for pair in self.pairs {
             let winner = pair.line;
@@ -61,7 +61,7 @@ impl TextFile {
     }
 
     /// Returns the original text of the key-value pair that starts on `line`.
-    pub(super) fn written(&self, line: u32) -> Option<String> {
+    pub(crate) fn written(&self, line: u32) -> Option<String> {
         let pair = self.pairs.iter().find(|pair| pair.line == line)?;
         let [first, last] = [pair.line, pair.last_line].map(|line| usize::try_from(line).unwrap_or(usize::MAX));
         Some(self.text.lines.get(first.checked_sub(1)?..last)?.concat())
@@ -69,7 +69,7 @@ impl TextFile {
 
     /// Returns the value Java would read for the key-value pair that starts on `line`, decoding each byte as ISO
     /// 8859-1. Returns `None` if zebu reads the same value.
-    pub(super) fn value_on_java(&self, line: u32) -> Option<String> {
+    pub(crate) fn value_on_java(&self, line: u32) -> Option<String> {
         let written = self.written(line)?;
         if written.is_ascii() || self.text.latin_1.contains(&line) || self.text.encoding == Encoding::Utf16 {
             return None;
@@ -80,7 +80,7 @@ impl TextFile {
 }
 
 /// Reads a file of at most `FILE_BYTES_MAX` bytes.
-pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
+pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
     let mut bytes = Vec::new();
     File::open(path)
         .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
@@ -99,7 +99,7 @@ pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, ConfigError> {
 
 /// Prepares a file's contents for editing by converting UTF-16 to UTF-8. Contents in other encodings are returned
 /// unchanged.
-pub(super) fn editable(bytes: Vec<u8>) -> Vec<u8> {
+pub(crate) fn editable(bytes: Vec<u8>) -> Vec<u8> {
     let text = Text::decode(bytes.clone());
     match text.encoding {
         Encoding::Utf16 => text.whole().into_bytes(),

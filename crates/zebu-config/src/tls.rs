@@ -7,32 +7,32 @@ use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat
 
 /// The TLS settings read so far, for either `ssl.X` or `ssl.quorum.X`. A setting is `None` if it was not found.
 #[derive(Default)]
-pub(super) struct TlsDraft {
-    pub(super) key_store: StoreDraft,
-    pub(super) trust_store: StoreDraft,
+pub(crate) struct TlsDraft {
+    pub(crate) key_store: StoreDraft,
+    pub(crate) trust_store: StoreDraft,
     /// `protocol`
-    pub(super) protocol: Option<Versions>,
+    pub(crate) protocol: Option<Versions>,
     /// Value of `enabledProtocols`. It overrides `protocol`.
-    pub(super) enabled_protocols: Option<Versions>,
-    pub(super) cipher_suites: Option<Vec<String>>,
-    pub(super) client_auth: Option<ClientAuth>,
+    pub(crate) enabled_protocols: Option<Versions>,
+    pub(crate) cipher_suites: Option<Vec<String>>,
+    pub(crate) client_auth: Option<ClientAuth>,
     /// `hostnameVerification`
-    pub(super) verifies_servers: Option<bool>,
+    pub(crate) verifies_servers: Option<bool>,
     /// `clientHostnameVerification`
-    pub(super) verifies_clients: Option<bool>,
-    pub(super) crl: Option<bool>,
+    pub(crate) verifies_clients: Option<bool>,
+    pub(crate) crl: Option<bool>,
     /// `crl.location`
-    pub(super) crl_file: Option<PathBuf>,
-    pub(super) ocsp: bool,
+    pub(crate) crl_file: Option<PathBuf>,
+    pub(crate) ocsp: bool,
 }
 
 /// Settings for a key store (`keyStore.X`) or a trust store (`trustStore.X`).
 #[derive(Default)]
-pub(super) struct StoreDraft {
-    pub(super) path: Option<PathBuf>,
-    pub(super) format: Option<StoreFormat>,
-    pub(super) password: Option<Secret>,
-    pub(super) password_path: Option<PathBuf>,
+pub(crate) struct StoreDraft {
+    pub(crate) path: Option<PathBuf>,
+    pub(crate) format: Option<StoreFormat>,
+    pub(crate) password: Option<Secret>,
+    pub(crate) password_path: Option<PathBuf>,
 }
 
 impl StoreDraft {
@@ -55,7 +55,7 @@ impl StoreDraft {
 impl TlsDraft {
     /// Creates the final TLS settings. Missing values are taken from `defaults`. `host_names` determines how host names
     /// in certificates are checked.
-    pub(super) fn finish(self, defaults: &TlsSettings, host_names: HostNames) -> TlsSettings {
+    pub(crate) fn finish(self, defaults: &TlsSettings, host_names: HostNames) -> TlsSettings {
         let crl = self.crl.unwrap_or(self.crl_file.is_some());
         TlsSettings {
             key_store: self.key_store.finish(),
@@ -73,7 +73,7 @@ impl TlsDraft {
     /// Returns how a client port treats a certificate that does not match the client's host name.
     ///
     /// Source: `X509Util.isClientHostnameVerificationEnabled`.
-    pub(super) fn names_of_clients(&self) -> HostNames {
+    pub(crate) fn names_of_clients(&self) -> HostNames {
         let of_servers = self.verifies_servers.unwrap_or(true);
         HostNames {
             of_servers: refused_if(of_servers),
@@ -86,7 +86,7 @@ impl TlsDraft {
     /// Without `hostnameVerification` or `fips-mode=false`, the server's own certificate decides: see
     /// [`zebu_tls::TlsContext::host_names`]. Java ZooKeeper 3.8 and 3.9.6 verify host names by default, but 3.9.5 does
     /// not, so there are ensembles whose certificates do not match.
-    pub(super) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
+    pub(crate) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
         let is_enforced = self
             .verifies_servers
             .or_else(|| fips_mode.and_then(|on| (!on).then_some(true)));
@@ -112,7 +112,7 @@ fn refused_if(is_enforced: bool) -> Mismatch {
 
 /// Parses a list of protocol versions. The list must contain TLS 1.2 or TLS 1.3, because older versions are never
 /// offered.
-pub(super) fn versions(list: &str) -> Option<Versions> {
+pub(crate) fn versions(list: &str) -> Option<Versions> {
     let mut versions = Versions {
         tls12: false,
         tls13: false,
@@ -132,7 +132,7 @@ pub(super) fn versions(list: &str) -> Option<Versions> {
 /// 1.2.
 ///
 /// Source: `SSLContextAndOptions.getEnabledProtocols`.
-pub(super) fn versions_of_context(name: &str) -> Option<Versions> {
+pub(crate) fn versions_of_context(name: &str) -> Option<Versions> {
     match name.to_ascii_uppercase().as_str() {
         "TLSV1.2" => versions(name),
         "TLS" | "TLSV1.3" | "DEFAULT" => Some(TlsSettings::default().versions),
@@ -144,7 +144,7 @@ pub(super) fn versions_of_context(name: &str) -> Option<Versions> {
 /// Bouncy Castle library.
 ///
 /// Source: `KeyStoreFileType.fromPropertyValue`.
-pub(super) fn store_format(name: &str) -> Option<StoreFormat> {
+pub(crate) fn store_format(name: &str) -> Option<StoreFormat> {
     Some(match name.to_ascii_uppercase().as_str() {
         "PEM" => StoreFormat::Pem,
         "PKCS12" | "P12" | "PFX" => StoreFormat::Pkcs12,
@@ -156,7 +156,7 @@ pub(super) fn store_format(name: &str) -> Option<StoreFormat> {
 /// Parses the setting that determines whether clients must present a certificate: `none`, `want` or `need`.
 ///
 /// Source: `X509Util.ClientAuth.fromPropertyValue`.
-pub(super) fn client_auth(name: &str) -> Option<ClientAuth> {
+pub(crate) fn client_auth(name: &str) -> Option<ClientAuth> {
     Some(match name.to_ascii_lowercase().as_str() {
         "none" => ClientAuth::None,
         "want" => ClientAuth::Want,
@@ -166,6 +166,6 @@ pub(super) fn client_auth(name: &str) -> Option<ClientAuth> {
 }
 
 /// Splits a comma-separated list and trims each item. Java ZooKeeper does not trim, so it rejects `TLSv1.2, TLSv1.3`.
-pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }

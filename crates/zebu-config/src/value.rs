@@ -2,12 +2,12 @@
 
 use std::num::{NonZeroU32, NonZeroU64};
 
-use super::draft::Draft;
+use crate::draft::Draft;
 
 /// A setting's type, together with a function that stores the parsed value in the configuration being built.
 ///
 /// Numbers are signed 32-bit integers, as in Java, unless the variant says otherwise.
-pub(super) enum Set {
+pub(crate) enum Set {
     /// `true` or `false`, case-insensitive.
     Flag(fn(&mut Draft, bool)),
     /// `true` or `false`, case-insensitive, for a security setting. Any other value is an error, even in a system
@@ -77,14 +77,14 @@ pub(super) enum Set {
 }
 
 /// Largest Java `int`.
-pub(super) const INT_MAX: u32 = 0x7fff_ffff;
+pub(crate) const INT_MAX: u32 = 0x7fff_ffff;
 
 /// Largest Java `long`.
-pub(super) const LONG_MAX: u64 = 0x7fff_ffff_ffff_ffff;
+pub(crate) const LONG_MAX: u64 = 0x7fff_ffff_ffff_ffff;
 
 impl Set {
     /// Returns the unit of the values, or an empty string if they have no unit.
-    pub(super) const fn unit(&self) -> &'static str {
+    pub(crate) const fn unit(&self) -> &'static str {
         match self {
             Self::Count { unit, .. }
             | Self::Limit { unit, .. }
@@ -104,7 +104,7 @@ impl Set {
     }
 
     /// Describes the allowed values.
-    pub(super) fn allowed(&self) -> String {
+    pub(crate) fn allowed(&self) -> String {
         match *self {
             Self::Flag(_) | Self::Switch(_) => "true or false".to_owned(),
             Self::Word { word, otherwise, .. } => format!("{word} or {otherwise}"),
@@ -126,7 +126,7 @@ impl Set {
     }
 
     /// Returns the number of bytes that the user probably meant by a value such as `64M` or `4 MB`.
-    pub(super) fn size(&self, value: &str) -> Option<u64> {
+    pub(crate) fn size(&self, value: &str) -> Option<u64> {
         let unit = match self {
             Self::Count { unit, .. } | Self::Limit { unit, .. } | Self::LongLimit { unit, .. } => *unit,
             _ => return None,
@@ -149,7 +149,7 @@ impl Set {
 }
 
 /// Parses digits with an optional sign, as `Integer.parseInt` and `Long.parseLong` do.
-pub(super) fn decimal(text: &str) -> Option<i64> {
+pub(crate) fn decimal(text: &str) -> Option<i64> {
     text.parse().ok()
 }
 
@@ -160,7 +160,7 @@ pub(super) fn decimal(text: &str) -> Option<i64> {
 /// off.
 ///
 /// Source: `QuorumPeerConfig.parseProperties`, and `Time.parseTimeInterval` in Java ZooKeeper 3.10.
-pub(super) fn interval_in_hours(text: &str) -> Option<i64> {
+pub(crate) fn interval_in_hours(text: &str) -> Option<i64> {
     const UNITS: [(&str, i64); 5] = [
         ("ms", 1),
         ("s", 1000),

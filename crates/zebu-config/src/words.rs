@@ -57,7 +57,7 @@ impl FourLetterWords {
     /// allowed, because ZooKeeper's status script needs it. Also returns the items that are not four-letter commands.
     ///
     /// Source: `FourLetterCommands.isEnabled`.
-    pub(super) fn from_list(list: &str) -> (Self, Vec<String>) {
+    pub(crate) fn from_list(list: &str) -> (Self, Vec<String>) {
         let mut words = BTreeSet::from(["srvr"]);
         let mut strangers = Vec::new();
         for item in list.split(',').map(str::trim).filter(|item| !item.is_empty()) {
@@ -73,7 +73,7 @@ impl FourLetterWords {
     }
 
     /// Allows the `isro` command, which clients use to check whether a server is read-only.
-    pub(super) fn allow_isro(&mut self) {
+    pub(crate) fn allow_isro(&mut self) {
         self.0.insert("isro");
     }
 }

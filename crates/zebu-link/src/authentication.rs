@@ -24,13 +24,13 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+use zebu_config::{Config, Kerberos, jaas};
 use zebu_proto::jute::Write as _;
 use zebu_sasl::{
     ClientLogin, ClientStep, JaasFile, LoginError, MemberServices, SaslError, Section, ServerLogin, Service, Step,
 };
 
-use crate::config::{Config, Kerberos};
-use crate::links::transport::Transport;
+use crate::transport::Transport;
 
 /// Magic number at the start of each SASL packet. No other message between servers starts with these bytes.
 const MAGIC: [u8; 8] = 0x5f24_3501_3501_edcc_u64.to_be_bytes();
@@ -47,7 +47,7 @@ const DETECTION_MAX: Duration = Duration::from_secs(5);
 const EXCHANGE_MAX: Duration = Duration::from_secs(15);
 
 /// Authenticates this server to other servers, and other servers to this server.
-pub(super) struct Authentication {
+pub(crate) struct Authentication {
     /// This server's credentials; `None` if it does not authenticate on outgoing connections.
     own: Option<ClientLogin>,
     /// Kerberos principal of the other servers.
@@ -78,7 +78,8 @@ pub(crate) enum AuthenticationError {
 
 /// Why an incoming connection from another server failed SASL authentication.
 #[derive(Debug, Error)]
-pub(super) enum Unauthenticated {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Unauthenticated {
     #[error("the caller does not authenticate itself, which is required (quorum.auth.serverRequireSasl=true)")]
     Missing,
     /// The connecting server closed the connection without starting SASL, and SASL is optional. This is normal on the
@@ -113,7 +114,7 @@ enum Status {
 /// Reads the JAAS file.
 fn read(config: &Config) -> Result<JaasFile, AuthenticationError> {
     let path = config.sasl.jaas_file.as_ref().ok_or(AuthenticationError::NoFile)?;
-    Ok(crate::sasl::read(&config.sasl, path).map_err(LoginError::from)?)
+    Ok(jaas::read(&config.sasl, path).map_err(LoginError::from)?)
 }
 
 /// Returns the JAAS file's section for outgoing connections and its section for incoming connections. As in Java
@@ -134,7 +135,7 @@ impl Authentication {
     ///
     /// # Errors
     /// If server-to-server SASL is enabled and the JAAS file is missing a section or conflicts with the settings.
-    pub(super) fn check_file(config: &Config) -> Result<(), AuthenticationError> {
+    pub(crate) fn check_file(config: &Config) -> Result<(), AuthenticationError> {
         if config.ensemble.sasl.enabled {
             sections(&read(config)?, config)?;
         }
@@ -145,14 +146,14 @@ impl Authentication {
     ///
     /// # Errors
     /// If the settings or the JAAS file are unusable for either outgoing or incoming connections.
-    pub(super) fn new(config: &Config) -> Result<Option<Self>, AuthenticationError> {
+    pub(crate) fn new(config: &Config) -> Result<Option<Self>, AuthenticationError> {
         let sasl = &config.ensemble.sasl;
         if !sasl.enabled {
             return Ok(None);
         }
         let file = read(config)?;
         let (learner, server) = sections(&file, config)?;
-        let kerberos = crate::sasl::kerberos_settings(&config.sasl.kerberos);
+        let kerberos = jaas::kerberos_settings(&config.sasl.kerberos);
         let own = match sasl.learner_requires {
             true => Some(ClientLogin::from_section(Service::Servers, learner, &kerberos)?),
             false => None,
@@ -177,7 +178,7 @@ impl Authentication {
     /// # Errors
     /// If authentication fails, or is required but missing. The caller must then close the connection. If SASL is
     /// optional and the peer disconnects without starting it, the error is [`Unauthenticated::Closed`].
-    pub(super) async fn accept(
+    pub(crate) async fn accept(
         &self,
         transport: &mut Transport,
         received: &mut Vec<u8>,
@@ -263,7 +264,7 @@ impl Authentication {
     ///
     /// # Errors
     /// If either server rejects the other.
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         transport: &mut Transport,
         received: &mut Vec<u8>,

@@ -8,7 +8,7 @@ use tokio::runtime::{Handle, Runtime};
 /// A Tokio runtime that shuts down in the background when dropped. A plain [`Runtime`] waits for its threads, and
 /// panics if dropped from async code, for example when a program starts a server inside a task.
 #[derive(Debug)]
-pub(super) struct BackgroundRuntime {
+pub struct BackgroundRuntime {
     handle: Handle,
     /// `None` only while this value is being dropped.
     runtime: Option<Runtime>,
@@ -16,7 +16,7 @@ pub(super) struct BackgroundRuntime {
 
 impl BackgroundRuntime {
     /// Shuts down the runtime and waits up to `limit` for its tasks to finish.
-    pub(super) fn shutdown_timeout(mut self, limit: Duration) {
+    pub fn shutdown_timeout(mut self, limit: Duration) {
         if let Some(runtime) = self.runtime.take() {
             runtime.shutdown_timeout(limit);
         }

@@ -6,7 +6,7 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
-pub(super) use crate::known_faults::KnownFaults;
+use crate::known_faults::KnownFaults;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::callers";
 
@@ -18,7 +18,7 @@ const TEXT_BYTES: usize = 8;
 
 /// The kind of program that opened a connection, judging by the first bytes it sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum CallerKind {
+pub enum CallerKind {
     /// A monitoring system that only checks whether the port is open. It sends nothing, or a four-letter command.
     Probe,
     /// Sends text. Usually an HTTP client.
@@ -30,7 +30,8 @@ pub(super) enum CallerKind {
 }
 
 impl CallerKind {
-    pub(super) fn judge(sent: &[u8]) -> Self {
+    /// Classifies a caller by the first bytes that it sent.
+    pub fn judge(sent: &[u8]) -> Self {
         let is_text = |bytes: &[u8]| bytes.iter().all(|byte| matches!(byte, b' '..=b'~' | b'\r' | b'\n'));
         match sent {
             word if word.trim_ascii_end().len() <= WORD_BYTES_MAX && is_text(word) => Self::Probe,
@@ -50,7 +51,7 @@ impl KnownFaults {
     ///
     /// If the peer could be a real ZooKeeper server (`CallerKind::Unknown`), this method logs nothing and returns
     /// `true`. The calling code must then log the error itself.
-    pub(super) fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
+    pub fn log(&self, port: &'static str, address: IpAddr, caller: CallerKind) -> bool {
         let (fault, is_server) = match caller {
             CallerKind::Probe => return false,
             CallerKind::Text => ("text", false),

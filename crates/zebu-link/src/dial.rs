@@ -10,10 +10,9 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zebu_proto::quorum::HostPort;
 
-use super::protection::Protection;
-use crate::clock;
-use crate::links::names::Place;
-use crate::links::transport::Transport;
+use crate::names::Place;
+use crate::protection::Protection;
+use crate::transport::Transport;
 
 /// How long to wait for one address to respond before trying the next one in parallel.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
@@ -26,13 +25,14 @@ const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 
 /// Socket options for server-to-server connections.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SocketOptions {
-    pub(super) keep_alive: bool,
+pub struct SocketOptions {
+    /// Whether TCP keepalive is on.
+    pub keep_alive: bool,
 }
 
 impl SocketOptions {
     /// Applies the options to a socket, which may already be connected.
-    pub(super) fn apply<'s>(self, socket: impl Into<socket2::SockRef<'s>>) -> io::Result<()> {
+    pub fn apply<'s>(self, socket: impl Into<socket2::SockRef<'s>>) -> io::Result<()> {
         let socket = socket.into();
         socket.set_tcp_nodelay(true)?;
         socket.set_keepalive(self.keep_alive)?;
@@ -44,18 +44,21 @@ impl SocketOptions {
 
 /// Timeouts for establishing a connection.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct DialTimeouts {
+pub struct DialTimeouts {
     /// How long to wait for an address to accept or refuse the connection.
-    pub(super) answer: Duration,
+    pub answer: Duration,
     /// How long to keep retrying an address that refuses the connection.
-    pub(super) again: Duration,
+    pub again: Duration,
 }
 
 /// A new connection to another server.
-pub(super) struct Dialled {
-    pub(super) place: HostPort,
-    pub(super) address: SocketAddr,
-    pub(super) transport: Transport,
+pub struct Dialled {
+    /// The host and port as the list of servers has them.
+    pub place: HostPort,
+    /// The address that accepted the connection.
+    pub address: SocketAddr,
+    /// The connection, before any SASL exchange.
+    pub transport: Transport,
 }
 
 /// Connects to the first address that accepts the connection, and performs a TLS handshake if `protection` requires it.
@@ -63,7 +66,7 @@ pub(super) struct Dialled {
 ///
 /// # Errors
 /// If no address responds. The error gives the cause for each address. With no addresses, the call fails immediately.
-pub(super) async fn connect(
+pub async fn connect(
     places: Vec<Place>,
     prepare: impl Fn(&TcpSocket) -> io::Result<()> + Clone + Send + 'static,
     protection: &Arc<Protection>,
@@ -83,7 +86,7 @@ pub(super) async fn connect(
         let connecting = connect_to(address, prepare.clone());
         let protection = protection.clone();
         async move {
-            clock::pause_exactly(pause).await;
+            pause_exactly(pause).await;
             let connected = timeout(timeouts.answer, connecting).await;
             let connected = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
                 Ok(socket) => protection.connect(socket, &place, address).await,
@@ -118,6 +121,16 @@ pub(super) async fn connect(
     }
 }
 
+/// Sleeps for `duration`. Tokio's timer counts whole milliseconds, so a shorter pause blocks a thread instead.
+async fn pause_exactly(duration: Duration) {
+    if duration >= Duration::from_millis(1) {
+        tokio::time::sleep(duration).await;
+    } else if !duration.is_zero() {
+        // Ignore the result: the task fails only if the runtime is shutting down.
+        let _ = tokio::task::spawn_blocking(move || std::thread::sleep(duration)).await;
+    }
+}
+
 /// Returns whether a retry may succeed soon. A certificate rejection is final, because the other server would reject
 /// the same certificate again.
 fn may_pass(error: &io::Error) -> bool {
@@ -140,13 +153,13 @@ async fn connect_to(address: SocketAddr, prepare: impl Fn(&TcpSocket) -> io::Res
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use std::net::TcpListener;
 
-    use socket2::{Domain, Socket, Type};
+    use zebu_testkit::ports::{firewalled, refusing};
 
     use super::*;
-    use crate::links::names::Names;
+    use crate::names::Names;
 
     const LONG: Duration = Duration::from_secs(20);
     const ONCE: DialTimeouts = DialTimeouts {
@@ -158,23 +171,6 @@ pub(super) mod tests {
         HostPort::new(&address.ip().to_string(), address.port())
     }
 
-    /// Returns an address that does not respond, as if a firewall were dropping its packets. This is simulated with a
-    /// listening socket whose one-entry accept queue is already full.
-    pub(in crate::ensemble) fn firewalled() -> (HostPort, impl Sized) {
-        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
-        socket.bind(&SocketAddr::from(([127, 91, 0, 3], 0)).into()).unwrap();
-        socket.listen(0).unwrap();
-        let address = socket.local_addr().unwrap().as_socket().unwrap();
-        let first = std::net::TcpStream::connect(address).unwrap();
-        (place(address), (socket, first))
-    }
-
-    /// An address that refuses connections.
-    pub(in crate::ensemble) fn refusing() -> HostPort {
-        let free = TcpListener::bind("127.91.0.1:0").unwrap();
-        place(free.local_addr().unwrap())
-    }
-
     async fn dial(places: &[HostPort]) -> Result<Dialled, String> {
         let found = Arc::new(Names::default()).find(places, LONG).await;
         connect(found, |_| Ok(()), &Arc::default(), ONCE).await
@@ -182,7 +178,7 @@ pub(super) mod tests {
 
     #[tokio::test]
     async fn the_first_address_that_answers_is_taken() {
-        let dead = refusing();
+        let dead = place(refusing());
         let listener = TcpListener::bind("127.91.0.2:0").unwrap();
         let alive = place(listener.local_addr().unwrap());
         let unknown = HostPort::new("no such name", 1);
@@ -203,7 +199,6 @@ pub(super) mod tests {
         let listener = TcpListener::bind("127.91.0.2:0").unwrap();
         let alive = listener.local_addr().unwrap();
         let (silent, _open) = firewalled();
-        let silent = SocketAddr::new(silent.host.parse().unwrap(), silent.port);
         let name = HostPort::new("zk1", 1);
         let dialled = connect(vec![(name, Ok(vec![silent, alive]))], |_| Ok(()), &Arc::default(), ONCE).await;
         assert_eq!(dialled.ok().unwrap().address, alive);
@@ -211,10 +206,9 @@ pub(super) mod tests {
 
     #[tokio::test]
     async fn a_server_that_opens_its_port_late_is_reached_though_another_address_is_silent() {
-        let late = refusing();
+        let late = place(refusing());
         let address = SocketAddr::new(late.host.parse().unwrap(), late.port);
         let (silent, _open) = firewalled();
-        let silent = SocketAddr::new(silent.host.parse().unwrap(), silent.port);
         let timeouts = DialTimeouts {
             answer: LONG,
             again: LONG,
@@ -240,7 +234,7 @@ pub(super) mod tests {
 
     #[tokio::test]
     async fn a_socket_is_never_connected_with_itself() {
-        let own = refusing();
+        let own = place(refusing());
         let address = SocketAddr::new(own.host.parse().unwrap(), own.port);
         // Force the socket to connect to itself by binding it to the destination port. The kernel can pick that source
         // port by chance, but too rarely for a test.

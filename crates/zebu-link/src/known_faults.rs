@@ -17,11 +17,11 @@ const REMEMBERED_MAX: usize = 256;
 
 /// Recently logged errors, each with the address of the client that caused it.
 #[derive(Default)]
-pub(crate) struct KnownFaults(Mutex<BTreeMap<(IpAddr, Cow<'static, str>), Instant>>);
+pub struct KnownFaults(Mutex<BTreeMap<(IpAddr, Cow<'static, str>), Instant>>);
 
 impl KnownFaults {
     /// Remembers a client's error, and returns whether to log it. Errors that were logged recently are not logged again.
-    pub(crate) fn remember(&self, address: IpAddr, fault: impl Into<Cow<'static, str>>, now: Instant) -> bool {
+    pub fn remember(&self, address: IpAddr, fault: impl Into<Cow<'static, str>>, now: Instant) -> bool {
         let mut known = self.0.lock();
         if known.len() >= REMEMBERED_MAX {
             known.retain(|_, logged| now.saturating_duration_since(*logged) < QUIET);
@@ -39,7 +39,7 @@ impl KnownFaults {
 
     /// Logs why a client was rejected. The message is a warning, unless the same reason was logged recently, in which
     /// case it is logged at `debug` level.
-    pub(crate) fn refused(&self, peer: SocketAddr, cause: &str) {
+    pub fn refused(&self, peer: SocketAddr, cause: &str) {
         if self.remember(peer.ip(), cause.to_owned(), Instant::now()) {
             tracing::warn!(target: LOG_TARGET, %peer, cause, "connection refused; repetitions are logged at level debug");
         } else {
@@ -50,8 +50,9 @@ impl KnownFaults {
 
 #[cfg(test)]
 mod tests {
+    use zebu_testkit::captured_log::CapturedLog;
+
     use super::*;
-    use crate::captured_log::CapturedLog;
 
     #[test]
     fn repeated_refusal_is_one_line_in_the_log() {

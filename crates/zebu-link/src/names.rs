@@ -13,8 +13,6 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use zebu_proto::quorum::HostPort;
 
-use crate::activity::{self, Activity};
-
 /// Timeout for resolving host names when at least one address is already known.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of cached host names. Without this limit, any program that connects to the election port could
@@ -23,14 +21,15 @@ const NAMES_MAX: usize = 1024;
 
 /// A server's host and port, with its current or last known IP addresses. If no address is known, the error explains
 /// why.
-pub(crate) type Place = (HostPort, io::Result<Vec<SocketAddr>>);
+pub type Place = (HostPort, io::Result<Vec<SocketAddr>>);
 
 /// Function that resolves a host name to addresses. It may block. The ports of the returned addresses are ignored.
 type LookUp = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
 /// Cache of resolved names.
-pub(crate) struct Names {
+pub struct Names {
     look_up: LookUp,
+    on_thread_start: fn(),
     known: watch::Sender<BTreeMap<String, Name>>,
 }
 
@@ -50,17 +49,28 @@ impl Default for Names {
 }
 
 impl Names {
-    pub(crate) fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
+    /// Creates a cache that resolves names with `look_up`. The default asks the operating system.
+    pub fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
         Self {
             look_up: Box::new(look_up),
+            on_thread_start: || {},
             known: watch::Sender::default(),
+        }
+    }
+
+    /// Makes each thread that is started for a lookup call `on_thread_start` first.
+    #[must_use]
+    pub fn on_thread_start(self, on_thread_start: fn()) -> Self {
+        Self {
+            on_thread_start,
+            ..self
         }
     }
 
     /// Resolves host names, waiting up to `REFRESH_TIMEOUT` for the lookups to finish. If no address is known by then,
     /// the wait is extended by `limit`. Unfinished lookups continue in the background, and later calls use their
     /// results.
-    pub(crate) async fn find(self: &Arc<Self>, places: &[HostPort], limit: Duration) -> Vec<Place> {
+    pub async fn find(self: &Arc<Self>, places: &[HostPort], limit: Duration) -> Vec<Place> {
         let mut known = self.known.subscribe();
         let hosts = || places.iter().filter(|place| literal(place).is_none());
         for place in hosts() {
@@ -81,7 +91,7 @@ impl Names {
     }
 
     /// Resolves host names on the current thread, without a time limit.
-    pub(crate) fn find_now(&self, places: &[HostPort]) -> Vec<Place> {
+    pub fn find_now(&self, places: &[HostPort]) -> Vec<Place> {
         for place in places.iter().filter(|place| literal(place).is_none()) {
             self.learn(&place.host, (self.look_up)(&place.host));
         }
@@ -119,7 +129,7 @@ impl Names {
         let (names, name) = (self.clone(), host.to_owned());
         let thread = std::thread::Builder::new().name("zebu-names".into());
         let look_up = move || {
-            let _looking_up = activity::during(Activity::LookUpName);
+            (names.on_thread_start)();
             names.learn(&name, (names.look_up)(&name));
         };
         if let Err(error) = thread.spawn(look_up) {

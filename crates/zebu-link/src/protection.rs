@@ -10,6 +10,8 @@
 //! | true | false | TLS | TLS |
 
 mod host_names;
+#[cfg(test)]
+mod tests;
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,20 +21,20 @@ use std::time::{Duration, Instant};
 use thiserror::Error;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
+use tokio::runtime::Builder;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use zebu_config::Config;
 use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
 use zebu_tls::{Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_tls};
 
 use self::host_names::{Newcomers, own_hosts};
-use super::authentication::{Authentication, AuthenticationError, Unauthenticated};
-use super::background::BackgroundRuntime;
-use super::callers::{CallerKind, KnownFaults};
-use crate::activity::{self, Activity};
-use crate::config::Config;
-use crate::links::transport::{ReadAhead, Transport, finish};
-use crate::start_error::StartError;
+use crate::authentication::{Authentication, AuthenticationError, Unauthenticated};
+use crate::background::BackgroundRuntime;
+use crate::callers::CallerKind;
+use crate::known_faults::KnownFaults;
+use crate::transport::{ReadAhead, Transport, finish};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::protection";
 
@@ -42,7 +44,7 @@ const HANDSHAKE_MAX: Duration = Duration::from_secs(10);
 
 /// TLS and SASL settings for connections between servers. By default, both are disabled.
 #[derive(Clone, Default)]
-pub(crate) struct Protection {
+pub struct Protection {
     tls: Option<Arc<Tls>>,
     sasl: Option<Arc<Authentication>>,
     /// Timeout for the TLS handshake and for SASL authentication when connecting to a leader. `None` on the election
@@ -52,7 +54,7 @@ pub(crate) struct Protection {
     /// port and accepting connections.
     ///
     /// Source: `Learner.createSocket`, `Leader.lead`.
-    pub(super) leader_answer_max: Option<Duration>,
+    leader_answer_max: Option<Duration>,
 }
 
 struct Tls {
@@ -75,8 +77,8 @@ struct Greeter(BackgroundRuntime);
 impl Greeter {
     /// Starts the handshake thread. This thread also reloads replaced key files, downloads revocation lists, and warns
     /// about certificates that expire soon.
-    fn start(context: Arc<TlsContext>) -> io::Result<Self> {
-        let runtime = activity::note(&mut tokio::runtime::Builder::new_multi_thread(), Activity::ServeServers)
+    fn start(context: Arc<TlsContext>, prepare: fn(&mut Builder) -> &mut Builder) -> io::Result<Self> {
+        let runtime = prepare(&mut Builder::new_multi_thread())
             .worker_threads(1)
             .thread_name("zebu-peer-tls")
             .enable_all()
@@ -99,9 +101,21 @@ impl Greeter {
     }
 }
 
+/// Why connections cannot be protected as the configuration demands.
+#[derive(Debug, Error)]
+pub enum SetupError {
+    /// A key, certificate or password file is unusable.
+    #[error("{0}")]
+    Settings(String),
+    /// The system refused to start the thread for handshakes.
+    #[error("{0}")]
+    Io(#[from] io::Error),
+}
+
 /// Why an incoming connection was closed before any protocol message was exchanged.
 #[derive(Debug, Error)]
-pub(super) enum Unprotected {
+#[allow(missing_docs, reason = "the messages describe the variants")]
+pub enum Unprotected {
     #[error("the caller does not use TLS, which is required (sslQuorum=true without portUnification=true)")]
     PlainText,
     #[error("no TLS handshake within {} s", .0.as_secs_f32())]
@@ -116,7 +130,7 @@ pub(super) enum Unprotected {
 
 impl Unprotected {
     /// Returns what kind of program opened the connection. `received` contains the first plain-text bytes that it sent.
-    pub(super) fn caller(&self, received: &[u8]) -> CallerKind {
+    pub fn caller(&self, received: &[u8]) -> CallerKind {
         match self {
             // A peer that started a TLS handshake or a SASL exchange could be a real ZooKeeper server, so classify it
             // as `Unknown`. Such a peer cannot be classified by its first bytes, because the handshake has consumed
@@ -136,13 +150,13 @@ impl Unprotected {
 ///
 /// # Errors
 /// If a key, certificate or password file is unusable.
-pub(crate) fn check_files(config: &Config) -> Result<(), StartError> {
+pub fn check_files(config: &Config) -> Result<(), SetupError> {
     tls_context(config)?;
     Authentication::check_file(config).map_err(|error| unusable_sasl(&error))
 }
 
 /// Reads the keys and certificates. Returns `None` if no connection between servers can use TLS.
-fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
+fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
     let tls = &config.ensemble.tls;
     let lacks_key = !tls.enabled && tls.settings.key_store.is_none();
     if tls.port_unification && lacks_key {
@@ -154,7 +168,7 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, StartError> {
         return Ok(None);
     }
     let context = TlsContext::new(tls.settings.clone(), Use::Both)
-        .map_err(|error| StartError::Config(format!("TLS between servers (sslQuorum): {error}")))?
+        .map_err(|error| SetupError::Settings(format!("TLS between servers (sslQuorum): {error}")))?
         .with_own_hosts(own_hosts(config));
     let names = context.host_names();
     if config.is_distributed() && [names.of_servers, names.of_clients].contains(&Mismatch::Logged) {
@@ -179,19 +193,19 @@ fn with_remedy(error: TlsError) -> TlsError {
     }
 }
 
-fn unusable_sasl(error: &AuthenticationError) -> StartError {
-    StartError::Config(format!("SASL between servers: {error}"))
+fn unusable_sasl(error: &AuthenticationError) -> SetupError {
+    SetupError::Settings(format!("SASL between servers: {error}"))
 }
 
 impl Protection {
-    /// Reads the key, certificate and password files.
+    /// Reads the key, certificate and password files. `prepare` may add hooks to the runtime for TLS handshakes.
     ///
     /// # Errors
     /// If a key, certificate or password file is unusable.
-    pub(super) fn new(config: &Config) -> Result<Self, StartError> {
+    pub fn new(config: &Config, prepare: fn(&mut Builder) -> &mut Builder) -> Result<Self, SetupError> {
         let tls = match tls_context(config)?.inspect(TlsContext::fetch_lists).map(Arc::new) {
             Some(context) => Some(Arc::new(Tls {
-                greeter: Greeter::start(context.clone())?,
+                greeter: Greeter::start(context.clone(), prepare)?,
                 context,
                 own_hosts: own_hosts(config),
                 newcomers: Newcomers::default(),
@@ -213,7 +227,7 @@ impl Protection {
 
     /// Returns a copy of these settings for use on the election port. The copy uses short timeouts instead of the long
     /// timeout for connecting to a leader.
-    pub(super) fn for_elections(&self) -> Self {
+    pub fn for_elections(&self) -> Self {
         Self {
             leader_answer_max: None,
             ..self.clone()
@@ -221,7 +235,7 @@ impl Protection {
     }
 
     /// Returns this server's keys and certificates if server-to-server connections use TLS.
-    pub(super) fn certificates(&self) -> Option<Arc<TlsContext>> {
+    pub fn certificates(&self) -> Option<Arc<TlsContext>> {
         self.tls.as_ref().map(|tls| tls.context.clone())
     }
 
@@ -232,7 +246,7 @@ impl Protection {
     ///
     /// # Errors
     /// If the handshake fails, or plain text is refused. The caller must then close the connection.
-    pub(super) async fn accept(
+    pub async fn accept(
         &self,
         mut socket: TcpStream,
         received: &mut Vec<u8>,
@@ -262,15 +276,15 @@ impl Protection {
     }
 
     /// Returns whether TLS or SASL is enabled, and hence whether other servers might reject this server's credentials.
-    pub(super) const fn is_on(&self) -> bool {
+    pub const fn is_on(&self) -> bool {
         self.tls.is_some() || self.sasl.is_some()
     }
 
-    /// Authenticates the peer on an incoming connection: see [`Authentication::accept`].
+    /// Authenticates the peer on an incoming connection: see `Authentication::accept`.
     ///
     /// # Errors
     /// If authentication fails. The caller must then close the connection.
-    pub(super) async fn authenticate_caller(
+    pub async fn authenticate_caller(
         &self,
         transport: &mut Transport,
         received: &mut Vec<u8>,
@@ -282,16 +296,11 @@ impl Protection {
         }
     }
 
-    /// Authenticates this server on an outgoing connection: see [`Authentication::connect`].
+    /// Authenticates this server on an outgoing connection: see `Authentication::connect`.
     ///
     /// # Errors
     /// If either server rejects the other.
-    pub(super) async fn authenticate(
-        &self,
-        transport: &mut Transport,
-        received: &mut Vec<u8>,
-        host: &str,
-    ) -> io::Result<()> {
+    pub async fn authenticate(&self, transport: &mut Transport, received: &mut Vec<u8>, host: &str) -> io::Result<()> {
         match &self.sasl {
             Some(sasl) => sasl.connect(transport, received, host, self.leader_answer_max).await,
             None => Ok(()),
@@ -307,7 +316,7 @@ impl Protection {
     /// # Errors
     /// If the name does not match and the settings require a match. The caller must then close the connection. If the
     /// settings do not require a match, a mismatch is only logged.
-    pub(super) fn check_name(
+    pub fn check_name(
         &self,
         certificate: Option<&PeerCertificate>,
         sid: Sid,
@@ -348,12 +357,7 @@ impl Protection {
     ///
     /// # Errors
     /// If the TLS handshake fails. [`io::ErrorKind::InvalidData`] marks a permanent failure that is not worth retrying.
-    pub(super) async fn connect(
-        &self,
-        socket: TcpStream,
-        place: &HostPort,
-        address: SocketAddr,
-    ) -> io::Result<Transport> {
+    pub async fn connect(&self, socket: TcpStream, place: &HostPort, address: SocketAddr) -> io::Result<Transport> {
         let Some(tls) = self.tls.as_ref().filter(|tls| tls.dials) else {
             return Ok(Transport::Plain(socket));
         };

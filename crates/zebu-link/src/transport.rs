@@ -16,8 +16,10 @@ use zebu_tls::TlsStream;
 const FINISHING_MAX: Duration = Duration::from_secs(1);
 
 /// A connection to another server, after any required TLS handshake.
-pub(crate) enum Transport {
+pub enum Transport {
+    /// Not encrypted.
     Plain(TcpStream),
+    /// Encrypted.
     Tls(Box<TlsStream<ReadAhead>>),
 }
 
@@ -27,7 +29,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the process has run out of file descriptors.
-    pub(crate) fn duplicate(&self) -> io::Result<Option<StdTcpStream>> {
+    pub fn duplicate(&self) -> io::Result<Option<StdTcpStream>> {
         match self {
             Self::Plain(socket) => Ok(Some(SockRef::from(socket).try_clone()?.into())),
             Self::Tls(_) => Ok(None),
@@ -38,7 +40,7 @@ impl Transport {
     ///
     /// # Errors
     /// If the other end has aborted the TLS connection.
-    pub(crate) async fn finish(self) -> io::Result<()> {
+    pub async fn finish(self) -> io::Result<()> {
         match self {
             // A plain TCP socket can be closed right away. Closing would put our last message at risk only if the
             // socket had unread input, which makes the kernel reset the connection. There is no such input here,
@@ -120,7 +122,7 @@ impl AsyncWrite for Transport {
 }
 
 /// A socket with some bytes already read ahead. Subsequent reads return those bytes first.
-pub(crate) struct ReadAhead {
+pub struct ReadAhead {
     ahead: Bytes,
     socket: TcpStream,
 }

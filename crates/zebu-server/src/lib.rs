@@ -33,81 +33,36 @@
 //! | log | `log_thread` | the transaction log, while the node thread has other work |
 //! | snapshots | `snapshots` | snapshot files; deletes old ones |
 //!
-//! The `shared` module holds the state used by all threads.
+//! # Folders
+//!
+//! Each folder imports only those after it: `clients`, `ensemble`, `ops`, `node`, `storage`, `state`, `connection`,
+//! `telemetry`, `base`. `server.rs` starts and stops them, and `state/shared.rs` holds what all threads use.
+//!
+//! Log targets begin with `zebu_server`. Operators use them in filters, so a file names its target (`LOG_TARGET`), and
+//! keeps it when it moves.
 
 pub mod config;
 
-mod accepted;
-mod acceptor;
-mod account;
-mod activity;
-mod admin;
-mod admission;
-mod alone;
-mod applied;
-mod audit;
-#[cfg(test)]
-mod captured_log;
-mod client;
-mod client_port;
-mod clock;
-mod conn;
-mod connection_throttle;
-mod console;
-mod disk_room;
+mod base;
+mod clients;
+mod connection;
 mod ensemble;
-mod events;
-mod exit;
-mod gate;
-#[cfg(test)]
-mod generated_page;
-mod greeting;
-mod handshake;
-mod heartbeat;
-mod host;
-mod java_text;
-mod known_faults;
-mod leftovers;
-mod limits;
-mod links;
-mod listeners;
-mod log_thread;
-mod long_lists;
-mod memory_limit;
-mod metrics;
-mod node_start;
-mod node_thread;
-mod node_times;
-mod outbox;
-mod procfs;
-mod random;
-mod recovery;
-mod replies;
-mod report;
-mod requests;
-mod restore;
-mod room_thread;
-mod sasl;
+mod node;
+mod ops;
 mod server;
-mod shared;
-mod slow;
-mod snapshot_requests;
-mod snapshots;
-mod start_error;
-mod stats;
-mod sweeper;
-mod thread;
-mod word_turns;
-mod words;
-mod worker;
-
+mod state;
+mod storage;
+mod telemetry;
 #[cfg(test)]
-mod stalled_tests;
+mod testing;
 
-pub use config::Config;
-pub use disk_room::disk_reserve_bytes;
-pub use exit::{ExitCode, Fatal};
-pub use java_text::version;
-pub use report::log_threads;
-pub use server::{Server, check_files};
-pub use start_error::StartError;
+pub use zebu_store::StoreError;
+
+pub use self::base::exit::{ExitCode, Fatal};
+pub use self::base::java_text::version;
+pub use self::base::start_error::StartError;
+pub use self::config::Config;
+pub use self::server::Server;
+// Helpers of the command `zebu`.
+#[doc(hidden)]
+pub use self::{ops::report::log_threads, server::check_files, state::disk_room::disk_reserve_bytes};

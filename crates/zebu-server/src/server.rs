@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zebu_config::{Config, SnapshotCompression};
 use zebu_http::HttpThread;
 use zebu_node::auth::AuthConfig;
 use zebu_node::{ContainerConfig, Node, NodeConfig, Replica};
@@ -14,25 +15,27 @@ use zebu_proto::{Id, OwnerRules, Sid};
 use zebu_store::{Compression, Disk, RealDisk, Store, StoreOptions};
 use zebu_tree::{QuotaRefused, Settings, access};
 
-use crate::activity::{self, Activity};
-use crate::admin::AdminPort;
-use crate::audit::{self, AuditThreads, ServerEvent};
-use crate::client_port::{self, ClientPorts};
-use crate::clock::Clock;
-use crate::config::{Config, SnapshotCompression};
-use crate::console::Console;
+use crate::base::activity::{self, Activity};
+use crate::base::clock::Clock;
+use crate::base::exit::Fatal;
+use crate::base::random::random_seed;
+use crate::base::start_error::StartError;
+use crate::clients::client_port::{self, ClientPorts};
+use crate::clients::worker;
+use crate::connection::sasl;
 use crate::ensemble;
-use crate::exit::Fatal;
-use crate::metrics::MetricsPorts;
-use crate::node_start::{StartingAlone, prepare_disk, start_writers};
-use crate::node_thread;
-use crate::random::random_seed;
-use crate::room_thread::RoomThread;
-use crate::shared::{ServerRole, Shared};
-use crate::start_error::StartError;
-use crate::stats::QuotaRefusals;
-use crate::thread::guarded;
-use crate::{recovery, report, sasl, worker};
+use crate::node::node_start::{StartingAlone, prepare_disk, start_writers};
+use crate::node::node_thread;
+use crate::ops::admin::AdminPort;
+use crate::ops::console::Console;
+use crate::ops::metrics::MetricsPorts;
+use crate::ops::report;
+use crate::state::shared::{ServerRole, Shared};
+use crate::state::thread::guarded;
+use crate::storage::recovery;
+use crate::storage::room_thread::RoomThread;
+use crate::telemetry::audit::{self, AuditThreads, ServerEvent};
+use crate::telemetry::stats::QuotaRefusals;
 
 const LOG_TARGET: &str = "zebu_server::server";
 
@@ -322,9 +325,9 @@ fn wait_for_release(shared: &Arc<Shared>) {
 pub fn check_files(config: &Config) -> Result<(), StartError> {
     client_port::tls(config)?;
     sasl::login_of_clients(config)?;
-    crate::metrics::check_files(config)?;
+    crate::ops::metrics::check_files(config)?;
     match config.is_distributed() {
-        true => ensemble::check_files(config),
+        true => zebu_link::protection::check_files(config).map_err(StartError::of_links),
         false => Ok(()),
     }
 }
@@ -432,7 +435,7 @@ mod tests {
     use zebu_testkit::client::Session;
 
     use super::*;
-    use crate::leftovers;
+    use crate::state::leftovers;
 
     /// Simulates a large value that takes a long time to free: `drop` blocks until the test sends a message.
     struct Large(Receiver<()>, Arc<AtomicBool>);

@@ -235,7 +235,7 @@ fn strings(options: &[String]) -> Vec<&str> {
 #[test]
 fn ensemble_of_strimzi_serves_clients_with_certificates() {
     let ensemble = Operator {
-        config: include_str!("../../../zebu-server/src/config/tests/operators/strimzi.cfg"),
+        config: include_str!("../../../zebu-config/src/tests/operators/strimzi.cfg"),
         folder: "/tmp/zookeeper",
         stores: &[("cluster.truststore.p12", "Zq1-_"), ("cluster.keystore.p12", "Zq1-_")],
         java_env: "",
@@ -249,7 +249,7 @@ fn ensemble_of_strimzi_serves_clients_with_certificates() {
 #[test]
 fn ensemble_of_stackable_serves_tls_and_plain_text_on_one_port() {
     let ensemble = Operator {
-        config: include_str!("../../../zebu-server/src/config/tests/operators/stackable.cfg"),
+        config: include_str!("../../../zebu-config/src/tests/operators/stackable.cfg"),
         folder: "/stackable",
         stores: &[
             ("server_tls/keystore.p12", "p1"),
@@ -272,7 +272,7 @@ fn ensemble_of_stackable_serves_tls_and_plain_text_on_one_port() {
 #[test]
 fn ensemble_of_bitnami_serves_users_with_passwords_over_tls() {
     let ensemble = Operator {
-        config: include_str!("../../../zebu-server/src/config/tests/operators/bitnami.cfg"),
+        config: include_str!("../../../zebu-config/src/tests/operators/bitnami.cfg"),
         folder: "/opt/bitnami/zookeeper/config/certs",
         stores: &[
             ("client/zookeeper.keystore.jks", "kp"),
@@ -315,7 +315,7 @@ QuorumLearner {
 #[test]
 fn ensemble_of_confluent_serves_clients_with_certificates() {
     let ensemble = Operator {
-        config: include_str!("../../../zebu-server/src/config/tests/operators/confluent.cfg"),
+        config: include_str!("../../../zebu-config/src/tests/operators/confluent.cfg"),
         folder: "/etc/kafka/secrets",
         stores: &[
             ("kafka.zookeeper.keystore.jks", "confluent"),

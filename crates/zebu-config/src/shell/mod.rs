@@ -15,13 +15,13 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use self::lexer::{Command, Joined, Lexer, Operator, Part, Word};
-use super::error::ConfigError;
-use super::notice::Place;
-use super::text::read_bytes;
+use crate::error::ConfigError;
+use crate::notice::Place;
+use crate::text::read_bytes;
 
 /// Placeholder for any part of a value that zebu cannot evaluate without running a shell. NUL is safe to use, because a
 /// real shell variable never contains it.
-pub(super) const UNKNOWN: char = '\0';
+pub(crate) const UNKNOWN: char = '\0';
 
 /// Maximum length of a value. Without a limit, a short file could exhaust memory, because each line can double a value
 /// by referencing it twice.
@@ -35,7 +35,7 @@ const REPEATS_MAX: usize = 10_000;
 
 /// How to treat an assignment that may or may not run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Outlook {
+pub(crate) enum Outlook {
     /// Leave the assignment out. The server uses these values.
     Certain,
     /// Keep the old and the new value, so that a variable contains every option that it may contain in a shell.
@@ -60,7 +60,7 @@ const SET_BY_SCRIPTS: [&str; 12] = [
 ];
 
 /// Values of all variables, as assigned by the scripts read so far.
-pub(super) struct Variables<'a> {
+pub(crate) struct Variables<'a> {
     assigned: BTreeMap<String, Assigned>,
     /// Looks up an environment variable.
     environment: &'a dyn Fn(&str) -> Option<String>,
@@ -76,26 +76,26 @@ pub(super) struct Variables<'a> {
     /// Number of commands from `bodies` that were evaluated again.
     repeats: usize,
     /// The lines that could not be evaluated and might change a watched variable.
-    pub(super) doubts: Vec<Doubt>,
+    pub(crate) doubts: Vec<Doubt>,
 }
 
 /// The current value of a variable, with the file and line that assigned it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Assigned {
-    pub(super) value: String,
-    pub(super) place: Place,
+pub(crate) struct Assigned {
+    pub(crate) value: String,
+    pub(crate) place: Place,
 }
 
 /// A script line that may assign a variable, but that zebu cannot evaluate without running a shell.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Doubt {
-    pub(super) place: Place,
+pub(crate) struct Doubt {
+    pub(crate) place: Place,
     /// Why the line was ignored; `None` if the line may assign anything, so that it must not be ignored.
-    pub(super) why: Option<&'static str>,
+    pub(crate) why: Option<&'static str>,
 }
 
 impl<'a> Variables<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         environment: &'a dyn Fn(&str) -> Option<String>,
         watched: &'a [&'a str],
         outlook: Outlook,
@@ -114,12 +114,12 @@ impl<'a> Variables<'a> {
     }
 
     /// Returns the last value assigned to a variable; `None` if no file assigns it.
-    pub(super) fn assigned(&self, name: &str) -> Option<&Assigned> {
+    pub(crate) fn assigned(&self, name: &str) -> Option<&Assigned> {
         self.assigned.get(name)
     }
 
     /// Evaluates the variable assignments in a shell script, and in the scripts that it sources.
-    pub(super) fn source(&mut self, path: &Path) -> Result<(), ConfigError> {
+    pub(crate) fn source(&mut self, path: &Path) -> Result<(), ConfigError> {
         self.read_file(path, Joined::Always)
     }
 

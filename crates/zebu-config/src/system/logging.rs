@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use super::super::notice::{Notice, NoticeKind, Place};
 use super::Property;
+use crate::notice::{Notice, NoticeKind, Place};
 
 /// Variable from which Java ZooKeeper's scripts take the log's level and appender.
 pub(super) const VARIABLE: &str = "ZOO_LOG4J_PROP";

@@ -5,11 +5,11 @@
 
 use std::collections::BTreeSet;
 
-use super::super::error::ConfigError;
-use super::super::notice::Place;
-use super::super::shell::UNKNOWN;
-use super::super::table::{self, Found, Meaning};
 use super::{name_and_value, option_file};
+use crate::error::ConfigError;
+use crate::notice::Place;
+use crate::shell::UNKNOWN;
+use crate::table::{self, Found, Meaning};
 
 /// A key concerns protection if its name, in lower case, contains one of these words.
 const PROTECTION: [&str; 17] = [
@@ -34,7 +34,7 @@ const PROTECTION: [&str; 17] = [
 
 /// A part of a script that may set protection, and whose effect is unknown.
 #[derive(Debug)]
-pub(in crate::config) struct Unevaluated {
+pub(crate) struct Unevaluated {
     pub(super) place: Place,
     /// The key's row in the table and the key itself; `None` if any key may be set.
     pub(super) key: Option<(&'static str, String)>,
@@ -67,7 +67,7 @@ impl Unevaluated {
     }
 
     /// Returns the error that refuses the start, unless `is_overridden` says that the script does not decide the key.
-    pub(in crate::config) fn refusal(&self, is_overridden: impl Fn(&str) -> bool) -> Option<ConfigError> {
+    pub(crate) fn refusal(&self, is_overridden: impl Fn(&str) -> bool) -> Option<ConfigError> {
         let (key, needed) = match &self.key {
             Some((_, key)) if is_overridden(key) => return None,
             Some((name, _)) => (

@@ -1,9 +1,9 @@
 //! Configuration keys for the admin server.
 
-use super::super::console::ConsoleNodes;
-use super::super::value::{INT_MAX, Set};
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
+use crate::console::ConsoleNodes;
+use crate::value::{INT_MAX, Set};
 
 /// Parses `admin.commandURL`, the URL prefix for admin commands. The prefix does not apply to other admin pages, such
 /// as `/console`.

@@ -1,12 +1,12 @@
 //! Configuration keys for metrics. Java ZooKeeper passes all keys that begin with `metricsProvider.` to the configured
 //! metrics provider.
 
-use super::super::metrics::MetricNames;
-use super::super::tls::{items, store_format, versions};
-use super::super::value::Set;
 use super::PropertyName::FileOnly;
 use super::tls::{FORMATS, KEY_STORE, TRUST_STORE, VERSIONS, password, path};
 use super::{Key, flag, nothing, text, used};
+use crate::metrics::MetricNames;
+use crate::tls::{items, store_format, versions};
+use crate::value::Set;
 
 const NO_QUEUE: &str = "metrics are not queued";
 

@@ -2,8 +2,8 @@
 //!
 //! Source: `QuorumPeerConfig.parseProperties` and the classes that read system properties, releases 3.5 to 3.9.
 
-use super::draft::Draft;
-use super::value::Set;
+use crate::draft::Draft;
+use crate::value::Set;
 
 mod admin;
 mod auth;
@@ -18,23 +18,23 @@ mod storage;
 mod tls;
 
 /// A row in the key table.
-pub(super) struct Key {
+pub(crate) struct Key {
     /// The key's name in `zoo.cfg`. A name that ends with `.N`, such as `server.N`, stands for a group of keys, such as
     /// `server.1` and `server.2`.
-    pub(super) name: &'static str,
+    pub(crate) name: &'static str,
     /// System property that can be used instead of the key.
-    pub(super) property: PropertyName,
+    pub(crate) property: PropertyName,
     /// What zebu does with the key.
-    pub(super) meaning: Meaning,
+    pub(crate) meaning: Meaning,
     /// One line for `zebu check-config` and the reference page. Every key that has an effect has one.
-    pub(super) description: Option<&'static str>,
+    pub(crate) description: Option<&'static str>,
     /// Unit of the value, if its type does not imply one.
     unit: &'static str,
 }
 
 /// How the system property name is derived from the `zoo.cfg` key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum PropertyName {
+pub(crate) enum PropertyName {
     /// The key, prefixed with `zookeeper.`.
     Prefixed,
     /// The property is named either `zookeeper.<key>` or just `<key>`. The short form comes from older ZooKeeper
@@ -50,7 +50,7 @@ pub(super) enum PropertyName {
 }
 
 /// What zebu does with a key.
-pub(super) enum Meaning {
+pub(crate) enum Meaning {
     /// The value is stored in a configuration field.
     Used(Set),
     /// The key is part of the member list.
@@ -70,7 +70,7 @@ pub(super) enum Meaning {
 
 impl Meaning {
     /// Returns the parser for this key's values, or `None` if the table has no parser for them.
-    pub(super) fn set(&self) -> Option<&Set> {
+    pub(crate) fn set(&self) -> Option<&Set> {
         match self {
             Self::Used(set) => Some(set),
             Self::Nothing { set, .. } => set.as_ref(),
@@ -105,15 +105,15 @@ static SECURITY: [&[Key]; 8] = [
 ];
 
 /// A key whose default in zebu differs from its default in Java ZooKeeper 3.9.
-pub(super) struct DefaultOfJava {
-    pub(super) key: &'static str,
-    pub(super) zebu: &'static str,
-    pub(super) java: &'static str,
+pub(crate) struct DefaultOfJava {
+    pub(crate) key: &'static str,
+    pub(crate) zebu: &'static str,
+    pub(crate) java: &'static str,
     /// Whether the key affects only ensemble members.
-    pub(super) is_of_ensemble: bool,
+    pub(crate) is_of_ensemble: bool,
 }
 
-pub(super) static DEFAULTS_OF_JAVA: &[DefaultOfJava] = &[
+pub(crate) static DEFAULTS_OF_JAVA: &[DefaultOfJava] = &[
     DefaultOfJava {
         key: "4lw.commands.whitelist",
         zebu: "conf,dirs,envi,hash,isro,mntr,ruok,srvr,stat,wchs",
@@ -128,24 +128,24 @@ pub(super) static DEFAULTS_OF_JAVA: &[DefaultOfJava] = &[
     },
 ];
 
-pub(super) fn keys() -> impl Iterator<Item = &'static Key> {
+pub(crate) fn keys() -> impl Iterator<Item = &'static Key> {
     TABLES.iter().copied().flatten().chain(security_keys())
 }
 
 /// Returns all TLS and SASL keys.
-pub(super) fn security_keys() -> impl Iterator<Item = &'static Key> {
+pub(crate) fn security_keys() -> impl Iterator<Item = &'static Key> {
     SECURITY.iter().copied().flatten()
 }
 
 /// Finds the row for a key in `zoo.cfg`.
-pub(super) fn by_key(key: &str) -> Option<&'static Key> {
+pub(crate) fn by_key(key: &str) -> Option<&'static Key> {
     keys()
         .find(|row| row.name == key)
         .or_else(|| keys().find(|row| row.covers(key)))
 }
 
 /// Result of looking up a system property.
-pub(super) enum Found {
+pub(crate) enum Found {
     /// Java ZooKeeper reads this property.
     Exact(&'static Key),
     /// The setting exists, but Java ZooKeeper does not read it from a system property with this name. Java reads it
@@ -154,7 +154,7 @@ pub(super) enum Found {
 }
 
 /// Returns the table row for a system property, and the corresponding key in `zoo.cfg`.
-pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
+pub(crate) fn by_property(name: &str) -> Option<(Found, &str)> {
     let stronger = |row: &&Key| matches!(row.property, PropertyName::Stronger(it) if it == name);
     if let Some(row) = keys().find(stronger) {
         return Some((Found::Exact(row), row.name));
@@ -171,7 +171,7 @@ pub(super) fn by_property(name: &str) -> Option<(Found, &str)> {
 }
 
 /// Prefix shared by most ZooKeeper system properties.
-pub(super) const PREFIX: &str = "zookeeper.";
+pub(crate) const PREFIX: &str = "zookeeper.";
 
 impl Key {
     const fn about(mut self, description: &'static str) -> Self {
@@ -185,7 +185,7 @@ impl Key {
     }
 
     /// Returns the unit of the key's values, or an empty string if they have no unit.
-    pub(super) fn unit(&self) -> &'static str {
+    pub(crate) fn unit(&self) -> &'static str {
         match self.meaning.set().map_or("", Set::unit) {
             "" => self.unit,
             "ms" => "milliseconds",
@@ -204,17 +204,17 @@ impl Key {
 
     /// Returns whether Java ZooKeeper parses this key while it reads `zoo.cfg`. If so, an invalid value prevents a Java
     /// server from starting.
-    pub(super) fn is_read_from_file_only(&self) -> bool {
+    pub(crate) fn is_read_from_file_only(&self) -> bool {
         matches!(self.property, PropertyName::FileOnly | PropertyName::Stronger(_))
     }
 
     /// Returns whether this key's values are secret. Secret values are never printed.
-    pub(super) fn is_secret(&self) -> bool {
+    pub(crate) fn is_secret(&self) -> bool {
         is_secret(self.name)
     }
 
     /// Returns whether this key may be suggested as a correction for a misspelled key.
-    pub(super) fn is_suggested(&self) -> bool {
+    pub(crate) fn is_suggested(&self) -> bool {
         !matches!(self.meaning, Meaning::DeadSpelling(_))
     }
 }

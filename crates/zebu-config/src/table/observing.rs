@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::super::observing::{LogFormat, spans_endpoint};
-use super::super::value::{INT_MAX, LONG_MAX, Set};
 use super::PropertyName::Prefixed;
 use super::{Key, flag, not_yet_but, used};
+use crate::observing::{LogFormat, spans_endpoint};
+use crate::value::{INT_MAX, LONG_MAX, Set};
 
 /// Converts a value to a path. An empty value means that no path is set.
 fn path(text: &str) -> Option<PathBuf> {

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::super::draft::Draft;
-use super::super::value::Set;
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, switch, text, used};
+use crate::draft::Draft;
+use crate::value::Set;
 
 /// Text of the notice for SASL settings that were proposed for ZooKeeper but never released. These settings have no
 /// effect, yet many configuration files contain them.

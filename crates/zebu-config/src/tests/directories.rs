@@ -4,8 +4,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::super::*;
 use super::{load_lines, strip};
+use crate::*;
 
 #[test]
 fn suspicious_name_is_used_as_written_with_a_notice() {

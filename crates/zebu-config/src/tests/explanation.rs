@@ -2,10 +2,10 @@
 
 use proptest::prelude::*;
 
-use super::super::table::keys;
-use super::super::*;
 use super::random::{key, value};
 use super::{MINIMUM, in_file, strip};
+use crate::table::keys;
+use crate::*;
 
 /// Explains `text` as `zoo.cfg`.
 fn explained(text: &str, properties: &SystemProperties) -> Explanation {

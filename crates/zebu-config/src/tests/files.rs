@@ -6,9 +6,9 @@ use std::path::Path;
 use zebu_proto::Sid;
 use zebu_proto::quorum::Role;
 
-use super::super::sections::{limit32, limit64};
-use super::super::*;
 use super::{load, strip, whole_refusal};
+use crate::sections::{limit32, limit64};
+use crate::*;
 
 /// The sample file from ZooKeeper's releases and Debian's package. The data directory is changed to a nonexistent path,
 /// so that the test cannot read a real server's `myid`.

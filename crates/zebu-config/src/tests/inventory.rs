@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::path::Path;
 
-use super::super::table::{Found, Meaning, PropertyName, by_key, by_property, keys};
-use super::super::*;
 use super::{MINIMUM, load, load_lines, try_load};
+use crate::table::{Found, Meaning, PropertyName, by_key, by_property, keys};
+use crate::*;
 
 /// `zoo.cfg` keys that can also be set as `zookeeper.`-prefixed system properties.
 const PREFIXED: &str = "\

@@ -1,8 +1,8 @@
 //! Tests invalid values for which Java ZooKeeper uses the default. zebu does the same, and adds a notice.
 
-use super::super::sections::limit32;
-use super::super::*;
 use super::{MINIMUM, load_lines, load_with};
+use crate::sections::limit32;
+use crate::*;
 
 #[test]
 fn invalid_property_leaves_the_default() {

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Config, SystemProperties};
+use crate::{Config, SystemProperties};
 
 mod directories;
 mod explanation;
@@ -20,9 +20,9 @@ mod shell_files;
 mod values;
 
 /// Result of loading a configuration file. The notices include only the file name, not the directory.
-pub(super) struct Loaded {
-    pub(super) config: Config,
-    pub(super) notices: Vec<String>,
+pub(crate) struct Loaded {
+    pub(crate) config: Config,
+    pub(crate) notices: Vec<String>,
 }
 
 /// Loads `text` as `zoo.cfg`.

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings};
 
-use super::super::*;
+use crate::*;
 
 /// Loads `text` as server 1's `zoo.cfg`. The file path is removed from the result so that two results can be compared.
 fn read(text: &[u8], java_env: &str) -> Config {

@@ -3,9 +3,9 @@
 
 use std::path::Path;
 
-use super::super::sections::limit32;
-use super::super::*;
 use super::{load_lines, load_with};
+use crate::sections::limit32;
+use crate::*;
 
 const TEXT: &str = "clientPort=2181\ndataDir=/d\n";
 

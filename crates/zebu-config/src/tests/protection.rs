@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::super::*;
+use crate::*;
 
 /// Loads a configuration that contains `lines`, for a member of a three-server ensemble. Returns the notices or the
 /// error.

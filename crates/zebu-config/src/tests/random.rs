@@ -2,9 +2,9 @@
 
 use proptest::prelude::*;
 
-use super::super::table::keys;
-use super::super::*;
 use super::try_load;
+use crate::table::keys;
+use crate::*;
 
 /// Generates a random key: usually a valid one, sometimes with a prefix, and sometimes any short string.
 pub(super) fn key() -> impl Strategy<Value = String> {

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::super::table::{DEFAULTS_OF_JAVA, Key, Meaning, by_key, keys, security_keys};
-use super::super::value::Set;
-use super::super::{Config, SystemProperties};
+use zebu_testkit::generated_page::{self, path_of};
+
 use super::inventory::DEFAULTS;
 use super::{MINIMUM, try_load};
-use crate::generated_page::{self, path_of};
+use crate::table::{DEFAULTS_OF_JAVA, Key, Meaning, by_key, keys, security_keys};
+use crate::value::Set;
+use crate::{Config, SystemProperties};
 
 /// Placeholder shown in the documentation for a key that has no default value.
 const NO_DEFAULT: &str = "–";
@@ -212,7 +213,7 @@ fn text_of(folder: &Path) -> String {
 #[test]
 fn tests_that_the_security_page_names_exist() {
     let page = std::fs::read_to_string(path_of("security.md")).expect("the page exists");
-    let tests = text_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests"));
+    let tests = text_of(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../zebu-server/tests"));
     let names = page
         .lines()
         .filter_map(|line| line.strip_suffix("` |")?.rsplit_once("| `"));

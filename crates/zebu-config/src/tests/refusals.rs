@@ -1,7 +1,7 @@
 //! Configuration errors and their messages.
 
-use super::super::*;
 use super::{load_lines, load_with, refusal, whole_refusal};
+use crate::*;
 
 #[test]
 fn invalid_value_is_refused_with_its_line_and_the_allowed_values() {

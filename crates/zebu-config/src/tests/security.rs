@@ -3,9 +3,9 @@
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};
 
-use super::super::sections::limit32;
-use super::super::*;
 use super::{MINIMUM, in_file, strip};
+use crate::sections::limit32;
+use crate::*;
 
 /// Reads a configuration file that consists of the lines in `MINIMUM` followed by `text`. Skips the final security
 /// checks, such as whether the required key stores are configured.

@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::super::sections::limit32;
-use super::super::*;
 use super::{MINIMUM, strip};
+use crate::sections::limit32;
+use crate::*;
 
 /// Loads a minimal `zoo.cfg` from a directory that also contains `files`, given as (name, contents) pairs.
 fn load_beside(files: &[(&str, &str)], properties: &SystemProperties) -> (Config, Vec<String>) {

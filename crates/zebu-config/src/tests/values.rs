@@ -1,9 +1,9 @@
 //! Tests that each key changes exactly one configuration field.
 
-use super::super::sections::{limit32, limit64};
-use super::super::table::{self, Meaning, keys};
-use super::super::*;
 use super::{Loaded, MINIMUM, load_lines, load_with};
+use crate::sections::{limit32, limit64};
+use crate::table::{self, Meaning, keys};
+use crate::*;
 
 /// A change to the default configuration.
 type Change = fn(&mut Config);

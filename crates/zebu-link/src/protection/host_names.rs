@@ -7,8 +7,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
-
-use crate::config::Config;
+use zebu_config::Config;
 
 /// Maximum number of addresses whose names are kept or being looked up.
 const ADDRESSES_MAX: usize = 64;

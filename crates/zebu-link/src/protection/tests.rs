@@ -8,18 +8,19 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
+use zebu_config::Config;
 use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
+use zebu_testkit::captured_log::CapturedLog;
 use zebu_testkit::certificates::{Authority, Issued};
 use zebu_testkit::wait::until;
 use zebu_tls::{HostNames, Mismatch, PeerCertificate};
 
-use super::authentication::Unauthenticated;
-use super::callers::{CallerKind, KnownFaults};
-use super::protection::{Protection, Unprotected};
-use crate::Config;
-use crate::captured_log::CapturedLog;
-use crate::links::transport::Transport;
+use crate::authentication::Unauthenticated;
+use crate::callers::CallerKind;
+use crate::known_faults::KnownFaults;
+use crate::protection::{Protection, Unprotected};
+use crate::transport::Transport;
 
 /// The first bytes that one server sends to another.
 const MESSAGE: &[u8] = &[0, 0, 0, 11, 0, 0, 0, 0, 0, 0, 0, 1];
@@ -28,7 +29,7 @@ fn protection(configure: impl FnOnce(&mut Config)) -> Protection {
     let mut config = Config::for_test(Path::new("/nowhere"));
     config.ensemble.init_limit_ticks = NonZeroU32::new(200);
     configure(&mut config);
-    Protection::new(&config).unwrap()
+    Protection::new(&config, |runtime| runtime).unwrap()
 }
 
 fn tls(files: &Issued, is_enabled: bool, is_unified: bool) -> Protection {
@@ -274,7 +275,7 @@ async fn server_without_a_line_is_admitted_by_the_name_of_its_address() {
     let check = |presented| own.check_name(Some(presented), Sid(9), peer, std::iter::empty(), &faults);
     let named = certificate(&authority.issue(&dns_lookup::lookup_addr(&peer.ip()).unwrap())).await;
     let stranger = certificate(&authority.issue("elsewhere")).await;
-    crate::stalled_tests::until("the name is known", || check(&named).is_ok());
+    crate::testing::until("the name is known", || check(&named).is_ok());
     assert!(
         check(&stranger)
             .unwrap_err()
@@ -287,7 +288,7 @@ async fn server_without_a_line_is_admitted_by_the_name_of_its_address() {
 ///
 /// - `by_learners`: whether this server authenticates itself when it connects (`learnerRequireSasl`).
 /// - `by_servers`: whether this server rejects unauthenticated peers (`serverRequireSasl`).
-pub(super) fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Protection {
+fn sasl(password: &str, by_learners: bool, by_servers: bool) -> Protection {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jaas.conf");
     let module = "org.apache.zookeeper.server.auth.DigestLoginModule required";

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-use crate::procfs::own_tid;
+use crate::base::procfs::own_tid;
 
 /// Timeout for locking the thread list when building an activity report. The lock is rarely contended, because each
 /// monitored thread takes it only once, to register itself.

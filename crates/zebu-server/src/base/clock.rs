@@ -46,15 +46,6 @@ pub(crate) async fn pause(duration: Duration) {
     }
 }
 
-/// Like [`pause`], but also accurate for sub-millisecond durations, at the cost of blocking a thread.
-pub(crate) async fn pause_exactly(duration: Duration) {
-    if duration.is_zero() || duration >= Duration::from_millis(1) {
-        return pause(duration).await;
-    }
-    // Ignore the result: the task fails only if the runtime is shutting down.
-    let _ = tokio::task::spawn_blocking(move || std::thread::sleep(duration)).await;
-}
-
 /// Milliseconds since 1970.
 pub(crate) fn wall() -> WallMillis {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

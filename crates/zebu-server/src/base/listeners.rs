@@ -4,9 +4,9 @@ use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
 
 use socket2::{Domain, Protocol, Socket, Type};
+use zebu_config::Listen;
 
-use crate::config::Listen;
-use crate::start_error::StartError;
+use crate::base::start_error::StartError;
 
 /// Opens a client port.
 ///

@@ -3,9 +3,10 @@
 use std::net::SocketAddr;
 
 use thiserror::Error;
+use zebu_link::protection::SetupError;
 use zebu_store::StoreError;
 
-use crate::exit::ExitCode;
+use crate::base::exit::ExitCode;
 
 /// Why a server could not start.
 #[derive(Debug, Error)]
@@ -41,6 +42,13 @@ impl StartError {
             Self::Store(_) => ExitCode::DataDirectory,
             Self::Config(_) => ExitCode::InvalidInvocation,
             Self::Bind { .. } | Self::Sasl(_) | Self::Io(_) => ExitCode::UnexpectedError,
+        }
+    }
+
+    pub(crate) fn of_links(error: SetupError) -> Self {
+        match error {
+            SetupError::Settings(message) => Self::Config(message),
+            SetupError::Io(error) => Self::Io(error),
         }
     }
 }

@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::net::TcpStream;
+use zebu_config::Listen;
 
-use crate::accepted::{Accepted, InTurn};
-use crate::admission::{Admission, Descriptors, Place, User};
-use crate::config::Listen;
-use crate::greeting::{Greeters, Port};
-use crate::listeners;
-use crate::shared::Shared;
-use crate::thread::PanicGuard;
+use crate::base::listeners;
+use crate::clients::greeting::{Greeters, Port};
+use crate::connection::accepted::{Accepted, InTurn};
+use crate::connection::admission::{Admission, Descriptors, Place, User};
+use crate::state::shared::Shared;
+use crate::state::thread::PanicGuard;
 
 const LOG_TARGET: &str = "zebu_server::acceptor";
 

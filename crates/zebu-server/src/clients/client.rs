@@ -15,16 +15,17 @@ use tokio::net::tcp::OwnedReadHalf;
 use zebu_node::{Close, ConnId};
 use zebu_tls::Records;
 
-use crate::accepted::{Accepted, DRAIN_TIMEOUT, LINGER_TIMEOUT, prepare};
-use crate::admission::Place;
-use crate::conn::{Conn, ConnHandle};
-use crate::events::NodeEvent;
-use crate::limits::{PARTIAL_BYTES_MIN, Reserved, Reserving};
-use crate::outbox::Flushed;
-use crate::requests::{Flow, Handled, Requests};
-use crate::shared::Shared;
-use crate::thread::PanicGuard;
-use crate::{handshake, words};
+use crate::clients::handshake;
+use crate::clients::requests::{Flow, Handled, Requests};
+use crate::connection::accepted::{Accepted, DRAIN_TIMEOUT, LINGER_TIMEOUT, prepare};
+use crate::connection::admission::Place;
+use crate::connection::conn::{Conn, ConnHandle};
+use crate::connection::limits::{PARTIAL_BYTES_MIN, Reserved, Reserving};
+use crate::connection::outbox::Flushed;
+use crate::ops::words;
+use crate::state::events::NodeEvent;
+use crate::state::shared::Shared;
+use crate::state::thread::PanicGuard;
 
 const LOG_TARGET: &str = "zebu_server::client";
 
@@ -80,7 +81,7 @@ struct Incoming {
 }
 
 /// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
-/// [`crate::limits::FrameRoom`].
+/// [`crate::connection::limits::FrameRoom`].
 enum Room {
     /// Reading is paused until enough memory is available for this frame.
     Awaited(Reserving),
@@ -551,12 +552,12 @@ fn forget_front(kept: &mut Vec<u8>, used: usize) {
 mod tests {
     use std::io::{Read, Write};
 
+    use zebu_testkit::captured_log::CapturedLog;
     use zebu_testkit::client::{Op, Session};
     use zebu_testkit::socket::word;
     use zebu_testkit::wait::until;
 
     use super::*;
-    use crate::captured_log::CapturedLog;
     use crate::{Config, Server};
 
     /// After the server closes a connection, for example on losing its leader, late requests must be ignored.

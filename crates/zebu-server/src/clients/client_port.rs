@@ -8,12 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use zebu_config::{Config, FourLetterWords, Listen};
 use zebu_tls::{TlsContext, Use};
 
-use crate::config::{Config, FourLetterWords, Listen};
-use crate::listeners::bind;
-use crate::start_error::StartError;
-use crate::words::{self, Word};
+use crate::base::listeners::bind;
+use crate::base::start_error::StartError;
+use crate::ops::words::{self, Word};
 
 /// How long new connections are left waiting while the server loads its data at startup. After this time, they are
 /// rejected until loading finishes. Most servers finish sooner, so their clients see only a brief delay.

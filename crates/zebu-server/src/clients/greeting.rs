@@ -15,10 +15,10 @@ use tokio::sync::Semaphore;
 use tokio::sync::mpsc::UnboundedReceiver;
 use zebu_tls::{PeerCertificate, Records, TlsContext, TlsStream, looks_like_tls};
 
-use crate::accepted::{Accepted, InTurn, LINGER_TIMEOUT, Secured, prepare};
-use crate::gate;
-use crate::shared::Shared;
-use crate::thread::PanicGuard;
+use crate::connection::accepted::{Accepted, InTurn, LINGER_TIMEOUT, Secured, prepare};
+use crate::state::gate;
+use crate::state::shared::Shared;
+use crate::state::thread::PanicGuard;
 
 const LOG_TARGET: &str = "zebu_server::greeting";
 
@@ -251,10 +251,10 @@ mod tests {
     use std::io::{Read, Write};
     use std::net::Ipv4Addr;
 
+    use zebu_config::Listen;
     use zebu_testkit::certificates::Authority;
     use zebu_testkit::socket::connect;
 
-    use crate::config::Listen;
     use crate::{Config, Server};
 
     /// The server must not send a TLS alert to a plain-text client, which would misread it as a packet length.

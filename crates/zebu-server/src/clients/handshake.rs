@@ -8,12 +8,12 @@ use zebu_proto::client::ConnectRequest;
 use zebu_proto::{SessionId, Zxid};
 use zebu_tls::looks_like_tls;
 
-use crate::conn::ConnHandle;
-use crate::connection_throttle::Wanted;
-use crate::events::NodeEvent;
-use crate::requests::{Flow, Handled};
-use crate::shared::Shared;
-use crate::words::Word;
+use crate::clients::requests::{Flow, Handled};
+use crate::connection::conn::ConnHandle;
+use crate::connection::connection_throttle::Wanted;
+use crate::ops::words::Word;
+use crate::state::events::NodeEvent;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::handshake";
 

@@ -10,12 +10,12 @@ use zebu_proto::client::{LostWatchesPosition, RequestBatch, RequestFrame};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
 use self::tally::Tally;
-use crate::conn::ConnHandle;
-use crate::events::NodeEvent;
-use crate::gate;
-use crate::outbox::Queue;
-use crate::shared::Shared;
-use crate::words::Word;
+use crate::connection::conn::ConnHandle;
+use crate::connection::outbox::Queue;
+use crate::ops::words::Word;
+use crate::state::events::NodeEvent;
+use crate::state::gate;
+use crate::state::shared::Shared;
 
 mod authentication;
 mod tally;

@@ -10,11 +10,11 @@ use zebu_node::{Close, bucket_end};
 use zebu_proto::Millis;
 
 use self::replaced::Replaced;
-use crate::conn::Conn;
-use crate::console::Console;
-use crate::shared::{ServerRole, Shared};
-use crate::thread::{PanicGuard, guarded};
-use crate::{heartbeat, leftovers};
+use crate::connection::conn::Conn;
+use crate::ops::console::Console;
+use crate::state::shared::{ServerRole, Shared};
+use crate::state::thread::{PanicGuard, guarded};
+use crate::state::{heartbeat, leftovers};
 
 mod replaced;
 
@@ -186,7 +186,7 @@ mod tests {
     use zebu_testkit::wait::until;
 
     use super::*;
-    use crate::limits::Limits;
+    use crate::connection::limits::Limits;
     use crate::{Config, Server};
 
     const TIMEOUT_MS: u64 = 4000;
@@ -200,8 +200,8 @@ mod tests {
         std::mem::forget(client.unwrap().into_std().unwrap());
         let (socket, peer) = accepted.unwrap();
         let large = Limits::new(
-            &crate::config::Limits::default(),
-            &crate::config::RequestThrottle::default(),
+            &zebu_config::Limits::default(),
+            &zebu_config::RequestThrottle::default(),
         )
         .large
         .share();

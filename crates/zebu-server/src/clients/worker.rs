@@ -11,17 +11,17 @@ use std::time::Duration;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 use zebu_tls::TlsContext;
 
-use crate::accepted::{Accepted, DRAIN_TIMEOUT, InTurn};
-use crate::acceptor::{Acceptor, Route};
-use crate::activity::{self, Activity};
-use crate::admission::Admission;
-use crate::client::Client;
-use crate::client_port::ClientPorts;
-use crate::console::{Console, Entrance};
-use crate::greeting::{self, Greeters, Port};
-use crate::shared::Shared;
-use crate::sweeper;
-use crate::thread::guarded;
+use crate::base::activity::{self, Activity};
+use crate::clients::acceptor::{Acceptor, Route};
+use crate::clients::client::Client;
+use crate::clients::client_port::ClientPorts;
+use crate::clients::greeting::{self, Greeters, Port};
+use crate::clients::sweeper;
+use crate::connection::accepted::{Accepted, DRAIN_TIMEOUT, InTurn};
+use crate::connection::admission::Admission;
+use crate::ops::console::{Console, Entrance};
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 /// Maximum number of connection threads. More would not help, because the node thread would be the bottleneck.
 const WORKERS_MAX: usize = 8;
@@ -179,13 +179,13 @@ mod tests {
     use std::net::{Ipv4Addr, TcpStream};
     use std::num::NonZeroU32;
 
+    use zebu_config::Listen;
     use zebu_testkit::certificates::Authority;
     use zebu_testkit::socket::word;
 
-    use crate::config::Listen;
-    use crate::exit::ExitCode;
-    use crate::stalled_tests::end_of;
-    use crate::thread::PanicGuard;
+    use crate::base::exit::ExitCode;
+    use crate::state::thread::PanicGuard;
+    use crate::testing::end_of;
     use crate::{Config, Server};
 
     #[test]

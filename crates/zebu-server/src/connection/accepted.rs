@@ -8,7 +8,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use zebu_proto::Id;
 use zebu_tls::Records;
 
-use crate::admission::Place;
+use crate::connection::admission::Place;
 
 /// Time limit for sending the remaining output before a connection is closed.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -7,8 +7,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-
-use crate::config::Limits;
+use zebu_config::Limits;
 
 const LOG_TARGET: &str = "zebu_server::admission";
 

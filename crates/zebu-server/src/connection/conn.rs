@@ -14,10 +14,10 @@ use zebu_proto::{Id, Millis, SessionId, Value, WallMillis};
 use zebu_tls::Records;
 use zebu_tree::access;
 
-use crate::accepted::Secured;
-use crate::java_text::Host;
-use crate::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
-use crate::outbox::Outbox;
+use crate::base::java_text::Host;
+use crate::connection::accepted::Secured;
+use crate::connection::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
+use crate::connection::outbox::Outbox;
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
 pub(crate) struct Conn {

@@ -8,9 +8,8 @@
 
 use fastrand::Rng;
 use parking_lot::Mutex;
+use zebu_config::ConnectionThrottle as Config;
 use zebu_proto::Millis;
-
-use crate::config::ConnectionThrottle as Config;
 
 /// A server's connection throttle. Unless configured, it admits every connection.
 pub(crate) struct ConnectionThrottle(Option<Mutex<Bucket>>);

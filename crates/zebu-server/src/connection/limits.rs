@@ -8,8 +8,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use zebu_node::MemoryShares;
 
-use crate::config;
-
 /// Limit on the total size of the requests in flight, counting an overhead of [`REQUEST_BYTES`] per request. Above a
 /// quarter of it, a connection can have only one batch in flight, and above three quarters one request. At the limit,
 /// the server reads from no connection.
@@ -96,7 +94,7 @@ pub(crate) struct Held {
 }
 
 impl Limits {
-    pub(crate) fn new(limits: &config::Limits, throttle: &config::RequestThrottle) -> Self {
+    pub(crate) fn new(limits: &zebu_config::Limits, throttle: &zebu_config::RequestThrottle) -> Self {
         Self {
             requests_max: (limits.global_outstanding_limit as usize).max(1),
             in_flight_bytes_max: IN_FLIGHT_BYTES_MAX,
@@ -406,7 +404,7 @@ pub(crate) struct LargeRequests {
 }
 
 impl LargeRequests {
-    fn new(config: &config::LargeRequests) -> Self {
+    fn new(config: &zebu_config::LargeRequests) -> Self {
         Self {
             threshold: config.threshold_bytes.map_or(usize::MAX, |bytes| bytes.get() as usize),
             bytes_max: config.max_bytes as usize,
@@ -486,7 +484,7 @@ mod tests {
 
     #[test]
     fn large_requests_share_one_limit() {
-        let large = LargeRequests::new(&config::LargeRequests {
+        let large = LargeRequests::new(&zebu_config::LargeRequests {
             threshold_bytes: NonZeroU32::new(100),
             max_bytes: 1000,
         });
@@ -507,7 +505,10 @@ mod tests {
     #[test]
     fn unsent_replies_have_a_common_limit() {
         const MIB: usize = 1 << 20;
-        let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default());
+        let limits = Limits::new(
+            &zebu_config::Limits::default(),
+            &zebu_config::RequestThrottle::default(),
+        );
         assert_eq!(limits.unsent(0, 1000), 0, "a little is not counted");
         assert!(limits.may_answer(MIB) && !limits.may_answer(MIB + 1));
         let first = limits.unsent(0, 300 * MIB);
@@ -525,7 +526,10 @@ mod tests {
     #[test]
     fn memory_required_to_queue_a_huge_reply_is_capped() {
         const MIB: usize = 1 << 20;
-        let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default());
+        let limits = Limits::new(
+            &zebu_config::Limits::default(),
+            &zebu_config::RequestThrottle::default(),
+        );
         limits.unsent(0, 64 * MIB);
         assert!(limits.may_keep(1000 * MIB));
         limits.set_replaced(MIB);
@@ -534,7 +538,10 @@ mod tests {
 
     #[test]
     fn data_shared_with_the_tree_does_not_count_as_reply_memory() {
-        let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default());
+        let limits = Limits::new(
+            &zebu_config::Limits::default(),
+            &zebu_config::RequestThrottle::default(),
+        );
         let shared = limits.unsent_shared(0, 1 << 30);
         assert!(limits.shares_much() && !limits.is_tight());
         limits.set_replaced(1 << 30);
@@ -565,11 +572,11 @@ mod tests {
 
     #[test]
     fn small_requests_count_with_their_overhead() {
-        let config = config::Limits {
+        let config = zebu_config::Limits {
             global_outstanding_limit: u32::MAX,
             ..Default::default()
         };
-        let limits = Limits::new(&config, &config::RequestThrottle::default());
+        let limits = Limits::new(&config, &zebu_config::RequestThrottle::default());
         limits.submit(100_000, 800_000);
         assert!(limits.may_submit(1));
         limits.submit(100_000, 800_000);
@@ -583,7 +590,11 @@ mod tests {
     #[test]
     fn above_the_outstanding_limit_each_connection_has_one_small_batch() {
         let in_flight = |memory| {
-            let limits = Limits::new(&config::Limits::default(), &config::RequestThrottle::default()).within(memory);
+            let limits = Limits::new(
+                &zebu_config::Limits::default(),
+                &zebu_config::RequestThrottle::default(),
+            )
+            .within(memory);
             for _ in 0..100 {
                 let mut own = 0;
                 while limits.may_submit(own) {
@@ -601,17 +612,17 @@ mod tests {
 
     #[test]
     fn without_a_threshold_no_request_is_large() {
-        let large = LargeRequests::new(&config::LargeRequests::default());
+        let large = LargeRequests::new(&zebu_config::LargeRequests::default());
         assert!(large.fits(usize::MAX) && large.share().begin(usize::MAX));
     }
 
     #[test]
     fn abandoned_wait_no_longer_counts() {
-        let throttle = config::RequestThrottle {
+        let throttle = zebu_config::RequestThrottle {
             max_requests: NonZeroU32::new(1),
             ..Default::default()
         };
-        let limits = Limits::new(&config::Limits::default(), &throttle);
+        let limits = Limits::new(&zebu_config::Limits::default(), &throttle);
         limits.submit(1, 10);
         let mut waiting = Box::pin(limits.below_hard_bound());
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -632,11 +643,11 @@ mod tests {
 
     #[test]
     fn throttle_counts_requests_about_to_be_submitted() {
-        let throttle = config::RequestThrottle {
+        let throttle = zebu_config::RequestThrottle {
             max_requests: NonZeroU32::new(3),
             ..Default::default()
         };
-        let limits = Limits::new(&config::Limits::default(), &throttle);
+        let limits = Limits::new(&zebu_config::Limits::default(), &throttle);
         assert_eq!((limits.room(0), limits.room(2), limits.room(5)), (3, 1, 0));
         limits.submit(3, 30);
         assert!(

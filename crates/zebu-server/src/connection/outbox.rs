@@ -13,8 +13,8 @@ use zebu_node::{Chunk, Mark, Rope};
 use zebu_proto::Value;
 use zebu_tls::Records;
 
-use crate::limits::Limits;
-use crate::stats::ConnStats;
+use crate::connection::limits::Limits;
+use crate::telemetry::stats::ConnStats;
 
 /// The queue of replies and watch events for one client.
 ///
@@ -446,8 +446,8 @@ mod tests {
 
     fn limits() -> Limits {
         Limits::new(
-            &crate::config::Limits::default(),
-            &crate::config::RequestThrottle::default(),
+            &zebu_config::Limits::default(),
+            &zebu_config::RequestThrottle::default(),
         )
     }
 

@@ -12,14 +12,14 @@ use zebu_zab::LearnerId;
 
 use super::learners::SyncKind;
 use super::outside::ServerOutside;
-use crate::events::{NodeEvent, ServerNode};
-use crate::exit::{ExitCode, Fatal};
-use crate::host::ServerHost;
-use crate::links::election_event::ElectionEvent;
-use crate::links::events::{PeerEvent, ReceivedTree};
-use crate::links::link::Link;
-use crate::node_thread::Driver;
-use crate::snapshots;
+use crate::base::exit::{ExitCode, Fatal};
+use crate::node::host::ServerHost;
+use crate::node::node_thread::Driver;
+use crate::state::events::{NodeEvent, ServerNode};
+use crate::state::links::election_event::ElectionEvent;
+use crate::state::links::events::{PeerEvent, ReceivedTree};
+use crate::state::links::link::Link;
+use crate::storage::snapshots;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::driver";
 

@@ -5,8 +5,8 @@ use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{LEADER_LOST, Peer, RETIRED};
 
 use super::unserved::{self, OutageReport, Unserved};
-use crate::report::ids;
-use crate::shared::{ServerRole, Shared};
+use crate::ops::report::ids;
+use crate::state::shared::{ServerRole, Shared};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::journal";
 

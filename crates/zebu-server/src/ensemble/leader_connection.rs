@@ -10,6 +10,9 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
+use zebu_link::dial::{self, DialTimeouts, Dialled};
+use zebu_link::names::Names;
+use zebu_link::protection::Protection;
 use zebu_member::{Route, decode_leaders};
 use zebu_node::Arena;
 use zebu_proto::jute::Write as _;
@@ -19,18 +22,15 @@ use zebu_proto::{Sid, Zxid};
 use zebu_store::SnapshotWriter;
 use zebu_tree::Loader;
 
-use super::dial::{self, DialTimeouts, Dialled};
-use super::protection::Protection;
 use super::quorum_port::{invalid, is_closed};
 use crate::Config;
-use crate::activity::{self, Activity};
-use crate::clock;
-use crate::events::NodeEvent;
-use crate::links::events::{PeerEvent, ReceivedTree};
-use crate::links::link::Link;
-use crate::links::names::Names;
-use crate::shared::Shared;
-use crate::thread::guarded;
+use crate::base::activity::{self, Activity};
+use crate::base::clock;
+use crate::state::events::NodeEvent;
+use crate::state::links::events::{PeerEvent, ReceivedTree};
+use crate::state::links::link::Link;
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::leader_connection";
 
@@ -402,15 +402,15 @@ async fn connect(
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
+    use std::net::{SocketAddr, TcpListener};
     use std::num::NonZeroU32;
     use std::path::Path;
     use std::sync::mpsc::channel;
 
     use parking_lot::Mutex;
+    use zebu_testkit::ports::{firewalled, refusing};
 
     use super::*;
-    use crate::ensemble::dial::tests::{firewalled, refusing};
 
     /// Connection timeouts with a retry period of zero, so each address is tried only once.
     const ONCE: DialTimeouts = DialTimeouts {
@@ -427,6 +427,10 @@ mod tests {
             sid: Sid(sid),
             addresses: addresses.to_vec(),
         }
+    }
+
+    fn place(address: SocketAddr) -> HostPort {
+        HostPort::new(&address.ip().to_string(), address.port())
     }
 
     fn leader() -> (HostPort, TcpListener) {
@@ -460,7 +464,11 @@ mod tests {
     async fn an_observer_skips_unresponsive_followers_and_reaches_the_leader() {
         let (leader, _listener) = leader();
         let ((a, _a), (b, _b)) = (firewalled(), firewalled());
-        let routes = [route(1, &[a]), route(2, &[refusing(), b]), route(3, &[leader])];
+        let routes = [
+            route(1, &[place(a)]),
+            route(2, &[place(refusing()), place(b)]),
+            route(3, &[leader]),
+        ];
         let connected = connect_once(&routes, &Arc::default()).await;
         assert_eq!(connected.ok().unwrap().0, Sid(3));
     }
@@ -478,7 +486,7 @@ mod tests {
 
     #[tokio::test]
     async fn connection_attempts_to_a_dead_leader_are_abandoned() {
-        let gone = refusing();
+        let gone = place(refusing());
         let routes = [route(1, std::slice::from_ref(&gone))];
         let connected = connect(&routes, &Arc::default(), |_| Ok(()), &Arc::default(), TIMEOUTS).await;
         assert!(connected.err().unwrap().contains(&gone.to_string()));

@@ -10,8 +10,8 @@ use zebu_proto::Millis;
 use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
 
-use crate::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
-use crate::links::link::{Link, TreeSource};
+use crate::state::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
+use crate::state::links::link::{Link, TreeSource};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::learners";
 
@@ -383,12 +383,12 @@ impl Learner {
 mod tests {
     use tokio::io::AsyncReadExt;
     use tokio::net::TcpStream;
+    use zebu_link::transport::Transport;
     use zebu_proto::quorum::QuorumPacket;
     use zebu_proto::{SessionId, Zxid};
 
     use super::*;
-    use crate::links::link::tests::link;
-    use crate::links::transport::Transport;
+    use crate::state::links::link::tests::link;
 
     const TXN: Bytes = Bytes::from_static(&[7; 150]);
     const NOW: Millis = Millis(10_000);

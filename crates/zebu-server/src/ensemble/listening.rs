@@ -5,8 +5,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::net::TcpListener;
-
-use crate::links::names::Place;
+use zebu_link::names::Place;
 
 /// Length of the kernel's accept queue.
 const BACKLOG: i32 = 128;

@@ -7,10 +7,10 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 use zebu_zab::{LogPart, LogRead, Proposal};
 
-use crate::activity::{self, Activity};
-use crate::links::link::Link;
-use crate::shared::Shared;
-use crate::thread::{PanicGuard, guarded};
+use crate::base::activity::{self, Activity};
+use crate::state::links::link::Link;
+use crate::state::shared::Shared;
+use crate::state::thread::{PanicGuard, guarded};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::log_feed";
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
+use zebu_config::Listen;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, MemberAddress};
 use zebu_zab::Members;
 
-use crate::config::{self, Listen};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::membership";
 
@@ -92,7 +92,7 @@ async fn move_clients(shared: Arc<Shared>, port: Arc<Mutex<ClientPort>>, address
 fn listen_at(addresses: &[SocketAddr], port: u16) -> Listen {
     let addresses: Vec<IpAddr> = addresses.iter().map(SocketAddr::ip).collect();
     Listen {
-        host: config::preferred(&addresses).filter(|ip| !ip.is_unspecified()),
+        host: zebu_config::preferred(&addresses).filter(|ip| !ip.is_unspecified()),
         port,
     }
 }

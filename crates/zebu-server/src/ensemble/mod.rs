@@ -4,14 +4,9 @@
 //! carries out its decisions, and [`journal`] logs and counts events. [`start()`] creates all of them.
 //!
 //! Sockets belong to tasks. [`election_port`] and [`quorum_port`] share a runtime, and [`leader_connection`] has its
-//! own thread. These tasks send events to the node thread, which sends messages through [`crate::links`] and the
-//! election port. [`dial`] connects to other servers, [`protection`] encrypts and authenticates connections, and
-//! [`callers`] distinguishes servers from port probes and other programs.
+//! own thread. These tasks send events to the node thread, which sends messages through [`crate::state::links`] and the
+//! election port. [`zebu_link`] opens, encrypts and authenticates the connections.
 
-mod authentication;
-mod background;
-mod callers;
-mod dial;
 mod driver;
 mod election_port;
 mod journal;
@@ -22,16 +17,10 @@ mod log_feed;
 mod membership;
 mod oracle;
 mod outside;
-mod protection;
-#[cfg(test)]
-mod protection_tests;
 mod quorum_port;
-#[cfg(test)]
-mod stalled_disk;
 #[cfg(test)]
 mod stalled_tests;
 mod start;
 mod unserved;
 
-pub(crate) use self::protection::check_files;
 pub(crate) use self::start::{own_data, start};

@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{sleep, timeout};
 
-use crate::events::NodeEvent;
-use crate::links::events::PeerEvent;
-use crate::shared::Shared;
+use crate::state::events::NodeEvent;
+use crate::state::links::events::PeerEvent;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::oracle";
 

@@ -13,6 +13,10 @@ use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
+use zebu_link::callers::CallerKind;
+use zebu_link::known_faults::KnownFaults;
+use zebu_link::protection::{Protection, Unprotected};
+use zebu_link::transport::Transport;
 use zebu_member::{LearnerPort, ack_includes, decode_learners};
 use zebu_node::Arena;
 use zebu_proto::Sid;
@@ -20,16 +24,13 @@ use zebu_proto::quorum::{HostPort, LearnerMessage, QuorumPacket};
 use zebu_tls::PeerCertificate;
 use zebu_zab::LearnerId;
 
-use super::callers::{CallerKind, KnownFaults};
 use super::listening;
-use super::protection::{Protection, Unprotected};
-use crate::admission::{Descriptors, User};
-use crate::events::NodeEvent;
-use crate::links::events::PeerEvent;
-use crate::links::link::Link;
-use crate::links::transport::Transport;
-use crate::listeners::canonical;
-use crate::shared::Shared;
+use crate::base::listeners::canonical;
+use crate::connection::admission::{Descriptors, User};
+use crate::state::events::NodeEvent;
+use crate::state::links::events::PeerEvent;
+use crate::state::links::link::Link;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::quorum_port";
 
@@ -462,10 +463,10 @@ pub(super) fn invalid(error: zebu_proto::jute::DecodeError) -> io::Error {
 #[cfg(test)]
 mod tests {
     use tokio::io::AsyncWriteExt;
+    use zebu_testkit::captured_log::CapturedLog;
 
     use super::*;
-    use crate::captured_log::CapturedLog;
-    use crate::links::link::tests::link;
+    use crate::state::links::link::tests::link;
     use crate::{Config, Server};
 
     fn listener(server: &Server) -> Arc<Listener> {

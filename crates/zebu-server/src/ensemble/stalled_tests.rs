@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
+use zebu_link::transport::Transport;
 use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{OpCode, SessionId, Sid, WallMillis, Xid};
@@ -14,12 +15,11 @@ use zebu_testkit::ports::free_port;
 use zebu_testkit::socket::word;
 use zebu_testkit::wait::until;
 
-use super::stalled_disk::StalledDisk;
-use crate::events::NodeEvent;
-use crate::links::events::PeerEvent;
-use crate::links::link::Link;
-use crate::links::transport::Transport;
-use crate::shared::ServerRole;
+use crate::state::events::NodeEvent;
+use crate::state::links::events::PeerEvent;
+use crate::state::links::link::Link;
+use crate::state::shared::ServerRole;
+use crate::testing::stalled_disk::StalledDisk;
 use crate::{Config, Server};
 
 /// Tick time of [`Config::for_test`].

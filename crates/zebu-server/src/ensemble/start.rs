@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use fastrand::Rng;
+use zebu_config::{Config, Listen, dynamic_files};
+use zebu_link::background::BackgroundRuntime;
+use zebu_link::protection::Protection;
 use zebu_member::{Member, MemberConfig};
 use zebu_node::Host as _;
 use zebu_node::MemoryShares;
@@ -12,22 +15,19 @@ use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, MemberAddress, Role};
 use zebu_store::{Recovered, Store, StoreError};
 use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
 
-use super::background::BackgroundRuntime;
 use super::driver::EnsembleDriver;
 use super::election_port::{ElectionPort, ElectionPortConfig};
 use super::journal::Journal;
 use super::membership::{ClientPort, election_addresses};
 use super::oracle;
 use super::outside::{Links, ServerOutside};
-use super::protection::Protection;
-use crate::activity::{self, Activity};
-use crate::config::{Config, Listen, dynamic_files};
-use crate::events::{NodeEvent, ServerNode};
-use crate::host::ServerHost;
-use crate::links::events::PeerEvent;
-use crate::random::random_seed;
-use crate::shared::Shared;
-use crate::start_error::StartError;
+use crate::base::activity::{self, Activity};
+use crate::base::random::random_seed;
+use crate::base::start_error::StartError;
+use crate::node::host::ServerHost;
+use crate::state::events::{NodeEvent, ServerNode};
+use crate::state::links::events::PeerEvent;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::start";
 
@@ -84,7 +84,8 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         .enable_all()
         .build()?;
     let runtime = BackgroundRuntime::from(runtime);
-    let protection = Arc::new(Protection::new(config)?);
+    let protection = Protection::new(config, |runtime| activity::note(runtime, Activity::ServeServers));
+    let protection = Arc::new(protection.map_err(StartError::of_links)?);
     shared.certificates.lock().extend(protection.certificates());
     let election = open_election_port(&shared, &runtime, &protection, &own, peer.members())?;
     tracing::info!(target: LOG_TARGET, %sid, address = ?election.listening(), "the election port is open");

@@ -3,9 +3,9 @@
 use zebu_node::{Host, Now, Punctuality, RestoreStep, Stopped};
 use zebu_proto::{Millis, Zxid};
 
-use crate::events::{NodeEvent, ServerNode};
-use crate::host::ServerHost;
-use crate::node_thread::Driver;
+use crate::node::host::ServerHost;
+use crate::node::node_thread::Driver;
+use crate::state::events::{NodeEvent, ServerNode};
 
 /// Drives the node on a standalone server.
 pub(crate) struct Alone {

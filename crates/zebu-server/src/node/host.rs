@@ -8,14 +8,14 @@ use zebu_node::{Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Repli
 use zebu_proto::Millis;
 use zebu_tree::Tree;
 
-use crate::conn::ConnHandle;
-use crate::leftovers;
-use crate::log_thread::{FlushTime, Log};
-use crate::node_times::NodeTimes;
-use crate::replies::Replies;
-use crate::restore::{RestoreNotice, RestoreSteps};
-use crate::shared::Shared;
-use crate::snapshots::{self, Snapshots};
+use crate::connection::conn::ConnHandle;
+use crate::node::node_times::NodeTimes;
+use crate::node::replies::Replies;
+use crate::node::restore::{RestoreNotice, RestoreSteps};
+use crate::state::leftovers;
+use crate::state::shared::Shared;
+use crate::storage::log_thread::{FlushTime, Log};
+use crate::storage::snapshots::{self, Snapshots};
 
 const LOG_TARGET: &str = "zebu_server::node_thread";
 

@@ -7,15 +7,15 @@ use std::thread::JoinHandle;
 
 use zebu_store::{StoreError, UnsyncedDirs};
 
-use crate::alone::Alone;
-use crate::events::ServerNode;
-use crate::host::ServerHost;
-use crate::log_thread::Log;
-use crate::node_thread;
-use crate::restore;
-use crate::shared::Shared;
-use crate::snapshots::{self, Snapshots};
-use crate::thread::guarded;
+use crate::node::alone::Alone;
+use crate::node::host::ServerHost;
+use crate::node::node_thread;
+use crate::node::restore;
+use crate::state::events::ServerNode;
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
+use crate::storage::log_thread::Log;
+use crate::storage::snapshots::{self, Snapshots};
 
 /// Writes an initial snapshot if one is needed. Also removes any temporary files left by an interrupted restore from a
 /// snapshot.

@@ -10,10 +10,10 @@ use parking_lot::{Mutex, MutexGuard};
 use zebu_node::{Now, RestoreStep, Stopped};
 use zebu_proto::{Millis, Zxid};
 
-use crate::activity::{self, Activity};
-use crate::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
-use crate::host::ServerHost;
-use crate::shared::Shared;
+use crate::base::activity::{self, Activity};
+use crate::node::host::ServerHost;
+use crate::state::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::node_thread";
 

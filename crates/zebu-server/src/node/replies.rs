@@ -11,14 +11,14 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::Outcome;
 
-use crate::audit::Journal;
-use crate::clock;
-use crate::conn::ConnHandle;
-use crate::events::NodeEvent;
-use crate::outbox::Flushed;
-use crate::shared::Shared;
-use crate::slow::SlowRequests;
-use crate::stats::{Reading, Replies as ReplyStats, Run};
+use crate::base::clock;
+use crate::connection::conn::ConnHandle;
+use crate::connection::outbox::Flushed;
+use crate::state::events::NodeEvent;
+use crate::state::shared::Shared;
+use crate::telemetry::audit::Journal;
+use crate::telemetry::slow::SlowRequests;
+use crate::telemetry::stats::{Reading, Replies as ReplyStats, Run};
 
 const LOG_TARGET: &str = "zebu_server::replies";
 

@@ -5,29 +5,21 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::mpsc::{Sender, channel};
-use std::time::Duration;
 
 use zebu_proto::Millis;
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::socket::{connect, read_all, word};
 use zebu_testkit::wait::until;
 
-use crate::events::NodeEvent;
-use crate::{Config, ExitCode, Fatal, Server};
+use crate::state::events::NodeEvent;
+use crate::testing::end_of;
+use crate::{Config, ExitCode, Server};
 
 /// A running server and its data directory.
 struct Running {
     server: Server,
     address: SocketAddr,
     dir: tempfile::TempDir,
-}
-
-/// Waits until a server stops on its own, and returns its result. Panics if this takes too long.
-pub(crate) fn end_of(server: Server) -> Result<(), Fatal> {
-    let (ended, has_ended) = channel();
-    std::thread::spawn(move || ended.send(server.wait()));
-    let end = has_ended.recv_timeout(Duration::from_secs(20));
-    end.expect("the server ends")
 }
 
 fn start(configure: impl FnOnce(&mut Config)) -> Running {

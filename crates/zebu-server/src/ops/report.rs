@@ -13,9 +13,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, RwLock};
 use zebu_proto::Sid;
 
-use crate::activity::{self, Activity, Busy};
-use crate::procfs::{Task, tasks};
-use crate::shared::{ServerRole, Shared};
+use crate::base::activity::{self, Activity, Busy};
+use crate::base::procfs::{Task, tasks};
+use crate::state::shared::{ServerRole, Shared};
 
 const LOG_TARGET: &str = "zebu_server::report";
 
@@ -181,9 +181,9 @@ fn mutex_state<T>(lock: &Mutex<T>) -> &'static str {
 mod tests {
     use std::sync::mpsc::channel;
 
-    use super::*;
-    use crate::captured_log::CapturedLog;
-    use crate::events::NodeEvent;
+    use zebu_testkit::captured_log::CapturedLog;
+
+    use crate::state::events::NodeEvent;
     use crate::{Config, Server};
 
     fn report(server: &Server) -> String {

@@ -10,9 +10,8 @@ use std::thread::Thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use zebu_config::{Config, SnapshotCompression};
 use zebu_node::{DiskState, Room, Shortage, Volume};
-
-use crate::config::{Config, SnapshotCompression};
 
 const LOG_TARGET: &str = "zebu_server::disk_room";
 
@@ -45,7 +44,7 @@ struct Account {
     for_log: u64,
     /// Expected size of the rest of the snapshot that is being written.
     for_snapshot: Option<u64>,
-    /// Size of the tree, as [`crate::snapshots::tree_bytes`] counts it.
+    /// Size of the tree, as [`crate::storage::snapshots::tree_bytes`] counts it.
     tree_bytes: u64,
     /// `tree_bytes` at the last snapshot, and the size of that file.
     last_snapshot: (u64, u64),

@@ -9,9 +9,9 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use zebu_node::{ClientRequests, ConnId, LogBatch, Node, PendingConnect, RestoreStep};
 
-use crate::activity::{self, Activity};
-use crate::conn::ConnHandle;
-use crate::links::events::PeerEvent;
+use crate::base::activity::{self, Activity};
+use crate::connection::conn::ConnHandle;
+use crate::state::links::events::PeerEvent;
 
 /// Maximum number of client requests that the node thread takes from its queue at a time. Handling this many takes a
 /// few milliseconds. A single event may exceed the limit, because all requests from one socket read stay together.

@@ -6,12 +6,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use zebu_config::{Config, ConsoleNodes};
 use zebu_proto::Id;
 use zebu_tls::{ClientAuth, PeerCertificate, TlsContext, TlsError, TlsSettings};
 use zebu_tree::access;
 
-use crate::config::{Config, ConsoleNodes};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Somebody who asks the admin port for nodes.
 pub(crate) struct Visitor<'a> {

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use parking_lot::MutexGuard;
 use zebu_node::{Swept, WatchTable};
 
-use crate::shared::Shared;
-use crate::thread::guarded;
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 /// Number of watches removed each time the watch table is locked. One batch takes about 100 microseconds.
 const WATCHES_PER_LOCK: usize = 256;

@@ -4,10 +4,10 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rlimit::Resource;
+use zebu_config::Config;
 use zebu_node::{MemoryShares, MemoryUse};
 
-use crate::config::Config;
-use crate::procfs::{anonymous_bytes, control_group_bytes};
+use crate::base::procfs::{anonymous_bytes, control_group_bytes};
 
 const LOG_TARGET: &str = "zebu_server::memory_limit";
 

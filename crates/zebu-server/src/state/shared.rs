@@ -9,6 +9,9 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
+use zebu_config::{Config, Listen};
+use zebu_link::known_faults::KnownFaults;
+use zebu_link::names::Names;
 use zebu_node::auth::AuthConfig;
 use zebu_node::{ConnId, Replica, WatchAccess, WatchTable};
 use zebu_proto::quorum::{QuorumConfig, Role};
@@ -17,25 +20,23 @@ use zebu_sasl::ServerLogin;
 use zebu_store::Store;
 use zebu_tls::TlsContext;
 
-use crate::applied::Applied;
-use crate::audit::AuditLog;
-use crate::clock::Clock;
-use crate::config::{Config, Listen};
-use crate::conn::{Conn, ConnHandle};
-use crate::connection_throttle::ConnectionThrottle;
-use crate::disk_room::DiskRoom;
-use crate::events::{NodeEvent, NodeQueue};
-use crate::exit::Fatal;
-use crate::heartbeat::Heartbeat;
-use crate::known_faults::KnownFaults;
-use crate::limits::Limits;
-use crate::links::leader_stats::LeaderStats;
-use crate::links::names::Names;
-use crate::long_lists::LongLists;
-use crate::memory_limit::MemoryLimit;
-use crate::snapshot_requests::SnapshotRequests;
-use crate::stats::ServerStats;
-use crate::word_turns::WordTurns;
+use crate::base::activity::{self, Activity};
+use crate::base::clock::Clock;
+use crate::base::exit::Fatal;
+use crate::connection::conn::{Conn, ConnHandle};
+use crate::connection::connection_throttle::ConnectionThrottle;
+use crate::connection::limits::Limits;
+use crate::state::applied::Applied;
+use crate::state::disk_room::DiskRoom;
+use crate::state::events::{NodeEvent, NodeQueue};
+use crate::state::heartbeat::Heartbeat;
+use crate::state::links::leader_stats::LeaderStats;
+use crate::state::long_lists::LongLists;
+use crate::state::memory_limit::MemoryLimit;
+use crate::state::snapshot_requests::SnapshotRequests;
+use crate::state::word_turns::WordTurns;
+use crate::telemetry::audit::AuditLog;
+use crate::telemetry::stats::ServerStats;
 
 const LOG_TARGET: &str = "zebu_server::shared";
 
@@ -271,7 +272,7 @@ impl Shared {
             ensemble: EnsembleState {
                 leader_stats: LeaderStats::new(),
                 membership: RwLock::new(membership),
-                names: Arc::default(),
+                names: Arc::new(Names::default().on_thread_start(|| activity::begin(Activity::LookUpName))),
                 reachable: Mutex::default(),
             },
             storage: StorageState {

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
-use crate::activity::{self, Activity};
-use crate::exit::{ExitCode, Fatal};
-use crate::shared::Shared;
+use crate::base::activity::{self, Activity};
+use crate::base::exit::{ExitCode, Fatal};
+use crate::state::shared::Shared;
 
 /// Starts a thread that the server depends on. If the thread panics, the server stops.
 ///

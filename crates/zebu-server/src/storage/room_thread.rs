@@ -6,11 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::activity::{self, Activity};
-use crate::disk_room::Stored;
-use crate::leftovers;
-use crate::shared::Shared;
-use crate::thread::guarded;
+use crate::base::activity::{self, Activity};
+use crate::state::disk_room::Stored;
+use crate::state::leftovers;
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::room_thread";
 

@@ -22,11 +22,11 @@ use zebu_store::{LogRolls, Sections, SnapshotDigest, SnapshotFile, StoreError};
 use zebu_tree::Tree;
 use zebu_tree::snapshot::Capture;
 
-use crate::activity::{self, Activity};
-use crate::exit::{ExitCode, Fatal};
-use crate::shared::Shared;
-use crate::snapshot_requests::{Asker, Request};
-use crate::thread::guarded;
+use crate::base::activity::{self, Activity};
+use crate::base::exit::{ExitCode, Fatal};
+use crate::state::shared::Shared;
+use crate::state::snapshot_requests::{Asker, Request};
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::snapshots";
 
@@ -466,7 +466,7 @@ mod tests {
     use zebu_testkit::client::Session;
 
     use super::*;
-    use crate::stalled_tests::end_of;
+    use crate::testing::end_of;
     use crate::{Config, Server};
 
     /// A new log file must begin right after the snapshot's last transaction, even if the log is lagging. For example,

@@ -9,11 +9,11 @@ use zebu_store::{DirEntry, Disk, DiskFile, DiskLock, RealDisk};
 
 /// Wraps the real disk so that `fdatasync` calls can be blocked with [`StalledDisk::stall`].
 #[derive(Debug, Default)]
-pub(super) struct StalledDisk(Arc<RwLock<()>>);
+pub(crate) struct StalledDisk(Arc<RwLock<()>>);
 
 impl StalledDisk {
     /// Blocks every `fdatasync` until the returned guard is dropped.
-    pub(super) fn stall(&self) -> RwLockWriteGuard<'_, ()> {
+    pub(crate) fn stall(&self) -> RwLockWriteGuard<'_, ()> {
         self.0.write()
     }
 

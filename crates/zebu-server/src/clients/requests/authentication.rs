@@ -10,9 +10,9 @@ use zebu_sasl::{SaslError, ServerExchange, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
 use super::{Flow, Handled, Requests, Turn};
-use crate::conn::Conn;
-use crate::java_text::Host;
-use crate::shared::Shared;
+use crate::base::java_text::Host;
+use crate::connection::conn::Conn;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::requests::authentication";
 

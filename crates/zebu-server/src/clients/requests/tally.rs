@@ -4,8 +4,8 @@ use zebu_node::{Answered, WatchesResumed};
 use zebu_proto::client::RequestFrame;
 use zebu_proto::{Millis, Xid, Zxid};
 
-use crate::outbox::Queue;
-use crate::stats::{Collected, Reading, Replies, ServerStats};
+use crate::connection::outbox::Queue;
+use crate::telemetry::stats::{Collected, Reading, Replies, ServerStats};
 
 /// The replies and events that were queued under one lock.
 pub(super) struct Tally<'a> {

@@ -5,7 +5,7 @@ use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame};
 use zebu_proto::{ErrorCode, OpCode};
 
 use super::{Flow, Handled, Turn};
-use crate::stats::Reading;
+use crate::telemetry::stats::Reading;
 
 const LOG_TARGET: &str = "zebu_server::requests::throttled";
 

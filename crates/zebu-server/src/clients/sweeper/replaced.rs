@@ -10,8 +10,8 @@ use std::time::Instant;
 use zebu_node::{Close, ConnId};
 use zebu_proto::Value;
 
-use crate::conn::Conn;
-use crate::shared::Shared;
+use crate::connection::conn::Conn;
+use crate::state::shared::Shared;
 
 /// Number of connections to examine before yielding to other tasks on this thread. Each connection takes little time,
 /// because its unsent replies hold at most about 100 node values.

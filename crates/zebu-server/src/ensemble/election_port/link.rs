@@ -7,10 +7,9 @@ use std::pin::{Pin, pin};
 use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncReadExt, AsyncWrite};
+use zebu_link::transport::Transport;
 use zebu_proto::jute::DecodeError;
 use zebu_proto::quorum::election_frame;
-
-use crate::links::transport::Transport;
 
 /// Maximum number of bytes per read. Most frames contain only a few hundred bytes.
 const READ_BYTES: usize = 4 << 10;

@@ -12,18 +12,19 @@ use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
+use zebu_link::authentication::Unauthenticated;
+use zebu_link::callers::CallerKind;
+use zebu_link::known_faults::KnownFaults;
+use zebu_link::protection::Unprotected;
+use zebu_link::transport::Transport;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{InitialMessage, InitialMessageError};
 
 use super::link::Link;
 use super::mailbox::Arrival;
 use super::state::{Inner, PanicGuard};
-use crate::admission::{Descriptors, User};
-use crate::ensemble::authentication::Unauthenticated;
-use crate::ensemble::callers::{CallerKind, KnownFaults};
-use crate::ensemble::protection::Unprotected;
-use crate::links::transport::Transport;
-use crate::listeners::canonical;
+use crate::base::listeners::canonical;
+use crate::connection::admission::{Descriptors, User};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::election_port::listener";
 

@@ -38,15 +38,15 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use zebu_link::known_faults::KnownFaults;
+use zebu_link::names::Place;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, INITIAL_ADDRESS_BYTES_MAX, InitialMessage};
 
 pub(crate) use self::state::ElectionPortConfig;
 use self::state::{Inner, Open, Own, PanicGuard, Peers};
-use super::callers::KnownFaults;
 use super::listening;
-use crate::links::election_event::EventSink;
-use crate::links::names::Place;
+use crate::state::links::election_event::EventSink;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::election_port";
 

@@ -10,14 +10,14 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
+use zebu_link::dial::{self, DialTimeouts, Dialled};
 use zebu_proto::Sid;
 use zebu_proto::quorum::{ElectionMessage, HostPort};
 
 use super::link::Link;
 use super::mailbox::{Arrival, Mailbox};
 use super::state::{Inner, PanicGuard};
-use crate::ensemble::dial::{self, DialTimeouts, Dialled};
-use crate::links::election_event::{ElectionEvent, Received};
+use crate::state::links::election_event::{ElectionEvent, Received};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::election_port::peer";
 

@@ -9,15 +9,15 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use zebu_link::dial::SocketOptions;
+use zebu_link::known_faults::KnownFaults;
+use zebu_link::names::Names;
+use zebu_link::protection::Protection;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{ConnectionVersion, HostPort};
 
 use super::mailbox::Mailbox;
-use crate::ensemble::callers::KnownFaults;
-use crate::ensemble::dial::SocketOptions;
-use crate::ensemble::protection::Protection;
-use crate::links::election_event::{ElectionEvent, EventSink};
-use crate::links::names::Names;
+use crate::state::links::election_event::{ElectionEvent, EventSink};
 
 /// Election port configuration.
 #[derive(Clone)]

@@ -11,10 +11,10 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 use zebu_proto::Zxid;
 use zebu_proto::quorum::{ConnectionVersion, ElectionMessage, Notification, PeerState, Vote};
+use zebu_testkit::captured_log::CapturedLog;
 
 use super::*;
-use crate::captured_log::CapturedLog;
-use crate::links::election_event::ElectionEvent;
+use crate::state::links::election_event::ElectionEvent;
 
 mod moving;
 mod sasl;

@@ -9,9 +9,9 @@ use zebu_proto::{Millis, WallMillis, Zxid};
 use zebu_zab::Proposal;
 
 use self::txns::{Stage, TxnsInFlight, time_of};
-use crate::events::NodeEvent;
-use crate::links::events::PeerEvent;
-use crate::stats::{Distribution, Run, ServerStats};
+use crate::state::events::NodeEvent;
+use crate::state::links::events::PeerEvent;
+use crate::telemetry::stats::{Distribution, Run, ServerStats};
 
 mod txns;
 

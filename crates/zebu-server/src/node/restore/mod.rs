@@ -19,8 +19,8 @@ use zebu_proto::Zxid;
 use zebu_proto::txn::Txn;
 use zebu_tree::{Difference, Restoration, UnfinishedRestore};
 
-use crate::events::{NodeEvent, RestoreRequest};
-use crate::shared::Shared;
+use crate::state::events::{NodeEvent, RestoreRequest};
+use crate::state::shared::Shared;
 
 mod notice;
 mod received;

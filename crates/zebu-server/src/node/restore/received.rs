@@ -14,7 +14,7 @@ use zebu_store::{RealDisk, RecoverySink, SinkError, SnapshotDigest, Store, Store
 use zebu_tree::{Loader, Settings, Tree, Verdict};
 
 use super::RestoreError;
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::restore::received";
 

@@ -4,7 +4,7 @@ use std::sync::mpsc::SyncSender;
 
 use zebu_proto::Zxid;
 
-use crate::events::ServerNode;
+use crate::state::events::ServerNode;
 
 /// Tracks the unfinished steps of a snapshot restore. A step is finished once all its transactions have been applied to
 /// the tree.

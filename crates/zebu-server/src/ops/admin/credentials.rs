@@ -7,9 +7,9 @@ use zebu_node::auth;
 use zebu_proto::{Acl, AclList, Id, Perms};
 use zebu_tree::{Settings, access};
 
-use crate::gate;
-use crate::java_text::Host;
-use crate::shared::Shared;
+use crate::base::java_text::Host;
+use crate::state::gate;
+use crate::state::shared::Shared;
 
 /// Header to which each proxy appends the address it received the request from.
 const FORWARDED_FOR: header::HeaderName = header::HeaderName::from_static("x-forwarded-for");

@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use zebu_http::{HeaderMap, header};
 
-use crate::words::host_name;
+use crate::ops::words::host_name;
 
 /// Returns whether the request comes from a cross-origin web page. Only browsers send the headers that reveal the
 /// origin.

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use zebu_http::{HeaderValue, Response, StatusCode, header};
 
 use super::PLAIN;
-use crate::metrics::conditions::{self, Condition, Severity};
-use crate::shared::Shared;
+use crate::ops::metrics::conditions::{self, Condition, Severity};
+use crate::state::shared::Shared;
 
 /// Handles `/livez`. The server is alive if the process responds and the node thread, which processes all writes, is
 /// still running.

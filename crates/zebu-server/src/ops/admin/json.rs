@@ -4,7 +4,7 @@
 
 use std::fmt::{self, Display, Formatter, Write};
 
-use crate::java_text::Decimal;
+use crate::base::java_text::Decimal;
 
 /// A value.
 #[derive(Clone, Debug, PartialEq)]

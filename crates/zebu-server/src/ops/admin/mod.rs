@@ -16,18 +16,18 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::sync::Semaphore;
+use zebu_config::{Config, Listen};
 use zebu_http::{HeaderValue, HttpThread, Limits, Method, Protection, Request, Response, Service, StatusCode, header};
 use zebu_tls::{ClientAuth, TlsContext, TlsSettings, Use};
 
 use self::commands::RateLimit;
 use self::foreign::{has_foreign_host, is_foreign};
-use crate::admission::{Descriptors, User};
-use crate::config::{self, Config, Listen};
-use crate::console;
-use crate::console::Console;
-use crate::listeners::bind;
-use crate::shared::Shared;
-use crate::stats::Counter;
+use crate::base::listeners::bind;
+use crate::connection::admission::{Descriptors, User};
+use crate::ops::console;
+use crate::ops::console::Console;
+use crate::state::shared::Shared;
+use crate::telemetry::stats::Counter;
 
 mod commands;
 mod credentials;
@@ -50,7 +50,7 @@ pub(crate) struct AdminPort {
 
 /// Handles requests to the admin port.
 struct Admin {
-    config: config::Admin,
+    config: zebu_config::Admin,
     address: SocketAddr,
     /// Contents of the configuration file, with passwords hidden. As in Java ZooKeeper, available only on a standalone
     /// server.
@@ -134,7 +134,7 @@ impl AdminPort {
 
 /// Resolves `admin.serverAddress`. As in Java, `0.0.0.0` also covers the machine's IPv6 addresses.
 fn listen_at(host: &str, port: u16) -> std::io::Result<Listen> {
-    let address = config::resolve(host)?;
+    let address = zebu_config::resolve(host)?;
     Ok(Listen {
         host: Some(address).filter(|address| !address.is_unspecified()),
         port,
@@ -158,12 +158,12 @@ fn own_ports(config: &Config) -> impl Iterator<Item = u16> {
 /// Reads a standalone server's configuration file and replaces secrets with `***`.
 fn file_text(config: &Config) -> Option<String> {
     let path = config.file.as_ref().filter(|_| !config.is_distributed())?;
-    config::redacted_file(path)
+    zebu_config::redacted_file(path)
 }
 
 /// Determines whether the admin port accepts plain text, TLS or both. TLS uses the server-to-server keys and
 /// certificates.
-fn protection(admin: &config::Admin, settings: &TlsSettings) -> Result<Protection, String> {
+fn protection(admin: &zebu_config::Admin, settings: &TlsSettings) -> Result<Protection, String> {
     if !admin.accepts_tls() {
         return Ok(Protection::PlainText);
     }

@@ -9,9 +9,9 @@ use zebu_proto::{ErrorCode, Id, Perms, Secret};
 use zebu_tree::{NodeView, access};
 
 use super::{Answer, Refusal};
-use crate::gate::{self, Closed, Visitor};
-use crate::java_text::Host;
-use crate::shared::Shared;
+use crate::base::java_text::Host;
+use crate::state::gate::{self, Closed, Visitor};
+use crate::state::shared::Shared;
 
 /// Headers that mark a request as proxied. Such a request never counts as local, because a proxy on this machine may be
 /// forwarding it for a remote user.

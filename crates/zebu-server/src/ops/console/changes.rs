@@ -13,7 +13,7 @@ use zebu_tree::access;
 use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::{Answer, Console, Refusal, nodes};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Time limit for a change, including the time that an ensemble needs to open a session.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(8);

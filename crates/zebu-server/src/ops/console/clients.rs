@@ -12,8 +12,8 @@ use zebu_node::WatchCursor;
 use super::caller::Caller;
 use super::kept::{self, Kept};
 use super::{Answer, Console, aside, nodes};
-use crate::conn::Conn;
-use crate::shared::Shared;
+use crate::connection::conn::Conn;
+use crate::state::shared::Shared;
 
 /// Maximum number of connections listed in one response.
 const CLIENTS_MAX: usize = 2000;

@@ -59,7 +59,7 @@ mod tests {
 
     #[test]
     fn every_file_of_the_page_is_served() {
-        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/console/page");
+        let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/src/ops/console/page");
         for file in std::fs::read_dir(folder).unwrap() {
             let name = file.unwrap().file_name().into_string().unwrap();
             let path = match name.as_str() {

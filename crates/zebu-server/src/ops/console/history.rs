@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use zebu_proto::Millis;
 
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Minimum time between recorded points, in milliseconds.
 const INTERVAL_MS: u64 = 1000;

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use zebu_proto::Millis;
 
 use super::Console;
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// How long a cached result stays fresh, in milliseconds.
 const KEPT_MS: u64 = 5000;

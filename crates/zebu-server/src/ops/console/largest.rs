@@ -8,7 +8,7 @@ use zebu_tree::Survey;
 use super::caller::Caller;
 use super::kept::{self, Kept};
 use super::{Answer, Console, nodes};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Number of subtrees to collect. More are collected than shown, because ACLs may hide some from the caller.
 const FOUND_MAX: usize = 100;

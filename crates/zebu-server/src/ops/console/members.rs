@@ -19,9 +19,9 @@ use zebu_proto::quorum::{HostPort, Member};
 use zebu_proto::{Millis, Sid, Zxid};
 
 use super::Console;
-use crate::java_text;
-use crate::metrics::conditions::Severity;
-use crate::shared::Shared;
+use crate::base::java_text;
+use crate::ops::metrics::conditions::Severity;
+use crate::state::shared::Shared;
 
 /// Minimum time between queries to the same member, in milliseconds.
 const INTERVAL_MS: u64 = 900;

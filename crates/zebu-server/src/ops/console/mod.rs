@@ -11,7 +11,7 @@
 //! | `clients` | connections | [`clients`] |
 //! | `user` | whether the caller's password is accepted | [`caller`] |
 //!
-//! Documents with paths or data need a [`Caller`], which exists only for visitors that [`crate::gate`] admits.
+//! Documents with paths or data need a [`Caller`], which exists only for visitors that [`crate::state::gate`] admits.
 //! A caller can read only what the ACLs permit for the caller's identities. `POST`, `PUT` and `DELETE` requests to
 //! `node` create, change and delete a node. These changes go through a client connection ([`own_client`]), so all the
 //! usual client rules apply.
@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tokio::sync::Semaphore;
 use zebu_http::{HeaderValue, Method, Request, Response, StatusCode, header};
 
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 mod caller;
 mod changes;

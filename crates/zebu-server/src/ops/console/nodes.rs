@@ -14,7 +14,7 @@ use zebu_tree::{LONG_LIST, NodeView, Tree, access};
 
 use super::caller::Caller;
 use super::{Answer, Console, Refusal, aside};
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Maximum number of children per response.
 const CHILDREN_MAX: usize = 500;

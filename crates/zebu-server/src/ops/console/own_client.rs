@@ -15,9 +15,9 @@ use zebu_proto::jute::{Reader, begin_frame, end_frame};
 use zebu_proto::{ErrorCode, OpCode, SessionId, Xid, Zxid};
 
 use super::{Console, Refusal};
-use crate::accepted::{Accepted, InTurn};
-use crate::admission::{Admission, Descriptors, User};
-use crate::shared::Shared;
+use crate::connection::accepted::{Accepted, InTurn};
+use crate::connection::admission::{Admission, Descriptors, User};
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::console::own_client";
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use zebu_http::StatusCode;
 use zebu_proto::ErrorCode;
 
-use crate::gate::Closed;
+use crate::state::gate::Closed;
 
 /// Why the console refused to return a document or make a change.
 #[derive(Debug)]

@@ -7,9 +7,9 @@ use serde_json::{Value, json};
 use zebu_proto::Sid;
 
 use super::{Console, members};
-use crate::metrics::conditions;
-use crate::shared::{ServerRole, Shared};
-use crate::stats::Reading;
+use crate::ops::metrics::conditions;
+use crate::state::shared::{ServerRole, Shared};
+use crate::telemetry::stats::Reading;
 
 /// Handles the `status` request. The values come from the same sources as the replies to four-letter words.
 pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {

@@ -3,10 +3,10 @@
 use std::net::{Ipv4Addr, SocketAddr};
 
 use serde_json::Value;
+use zebu_config::ConsoleNodes;
 use zebu_http::{Body, Content, HeaderMap};
 
 use super::*;
-use crate::config::ConsoleNodes;
 use crate::{Config, Server};
 
 const HERE: Ipv4Addr = Ipv4Addr::LOCALHOST;

@@ -7,7 +7,7 @@
 use super::page::{Kind, Label, Page};
 use super::table::{Number, Source, rows};
 use super::view::View;
-use crate::shared::ServerRole;
+use crate::state::shared::ServerRole;
 
 /// Labels attached to a metric when the server is an ensemble member.
 #[derive(Clone, Copy, PartialEq, Eq)]

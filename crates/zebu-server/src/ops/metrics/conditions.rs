@@ -14,8 +14,8 @@ use std::time::Duration;
 use zebu_proto::Zxid;
 use zebu_tree::UnfinishedRestore;
 
-use crate::activity::{self, Activity};
-use crate::shared::{ServerRole, Shared};
+use crate::base::activity::{self, Activity};
+use crate::state::shared::{ServerRole, Shared};
 
 /// A write to the transaction log or a step of the node is stuck if it takes this long, in milliseconds.
 const STUCK_MS: u64 = 5000;

@@ -10,8 +10,8 @@ use std::sync::atomic::Ordering;
 
 use super::table::{Number, Source, rows};
 use super::view::{Figures, View};
-use crate::java_text::{Decimal, version};
-use crate::shared::{ServerRole, Shared};
+use crate::base::java_text::{Decimal, version};
+use crate::state::shared::{ServerRole, Shared};
 
 /// A value in the `mntr` reply.
 #[derive(Clone, Debug, PartialEq)]
@@ -185,7 +185,7 @@ impl Unite for Figures {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stats::Reading;
+    use crate::telemetry::stats::Reading;
 
     #[test]
     fn labels_leave_a_key_of_letters_digits_and_underscores() {

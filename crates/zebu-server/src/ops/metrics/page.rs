@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 
+use zebu_config::MetricNames;
+
 use super::table::{Metric, Number, Source, Unit};
 use super::view::{Figures, Histogram, SHARES, View};
-use crate::config::MetricNames;
 
 /// Format and contents of the metrics page that a collector requested.
 #[derive(Debug, Default)]

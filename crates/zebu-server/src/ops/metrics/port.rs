@@ -9,6 +9,7 @@ use std::sync::Arc;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tokio::sync::Semaphore;
+use zebu_config::{Config, Listen, MetricNames};
 use zebu_http::{
     HeaderMap, HeaderValue, HttpThread, Limits, Method, Protection, Request, Response, Service, StatusCode, header,
 };
@@ -16,12 +17,11 @@ use zebu_tls::{TlsContext, Use};
 
 use super::page::Wanted;
 use super::prometheus;
-use crate::admission::{Descriptors, User};
-use crate::config::{Config, Listen, MetricNames};
-use crate::listeners::bind;
-use crate::shared::Shared;
-use crate::start_error::StartError;
-use crate::stats::COPY_INTERVAL;
+use crate::base::listeners::bind;
+use crate::base::start_error::StartError;
+use crate::connection::admission::{Descriptors, User};
+use crate::state::shared::Shared;
+use crate::telemetry::stats::COPY_INTERVAL;
 
 const LOG_TARGET: &str = "zebu_server::metrics::port";
 

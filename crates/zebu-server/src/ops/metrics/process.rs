@@ -1,7 +1,7 @@
 //! The metrics of the process. They are left out on systems without `/proc`.
 
 use super::page::{Kind, Page};
-use crate::procfs::{Process, open_files, open_files_max};
+use crate::base::procfs::{Process, open_files, open_files_max};
 
 /// Adds the process metrics to the Prometheus page. Memory usage is also reported under the JVM heap metric names, so
 /// that alert rules written for Java ZooKeeper keep working.

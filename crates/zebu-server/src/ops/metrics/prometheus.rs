@@ -6,13 +6,14 @@
 //!
 //! Source: `PrometheusMetricsProvider`, releases 3.9 and 3.10.
 
+use zebu_config::MetricNames;
+
 use super::page::{Page, Wanted};
 use super::table::rows;
 use super::view::View;
 use super::{beans, process};
-use crate::config::MetricNames;
-use crate::procfs::Process;
-use crate::shared::Shared;
+use crate::base::procfs::Process;
+use crate::state::shared::Shared;
 
 /// Metrics that appear in `mntr` but not on the Prometheus page, because Prometheus expects times in seconds. The page
 /// reports `node_step_time_us` as a histogram instead. Its floating-point values cannot hold a digest or a zxid.
@@ -57,6 +58,6 @@ mod tests {
         assert!(has("readlatency{quantile=\"0.5\"} NaN"));
         assert!(has("readlatency_count 1"));
         assert!(has("readlatency_sum 5"));
-        assert!(crate::metrics::mntr(&server.shared).contains("\nzk_p50_readlatency\t5\n"));
+        assert!(crate::ops::metrics::mntr(&server.shared).contains("\nzk_p50_readlatency\t5\n"));
     }
 }

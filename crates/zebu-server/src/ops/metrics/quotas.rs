@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use zebu_tree::Tree;
 use zebu_tree::quota::Track;
 
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Path below which clients create quotas.
 const QUOTAS: &str = "/zookeeper/quota";

@@ -2,8 +2,9 @@
 
 use std::fmt::Write;
 
+use zebu_testkit::generated_page;
+
 use super::table::{JAVA, Metric, OTHERS, Servers, Source, Unit, rows};
-use crate::generated_page;
 
 fn kind(row: &Metric) -> &'static str {
     match row.source {

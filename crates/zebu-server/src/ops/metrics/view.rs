@@ -8,9 +8,9 @@ use zebu_node::{Fired, WatchesFired};
 use zebu_proto::Zxid;
 
 use super::quotas::{self, Quota};
-use crate::links::leader_stats::{LeaderStats, Sizes};
-use crate::shared::{ServerRole, Shared};
-use crate::stats::{Distribution, Reading, ServerStats};
+use crate::state::links::leader_stats::{LeaderStats, Sizes};
+use crate::state::shared::{ServerRole, Shared};
+use crate::telemetry::stats::{Distribution, Reading, ServerStats};
 
 /// The quantiles that are computed for a summary metric, from the median to the 99.9th percentile.
 pub(crate) const SHARES: [f64; 5] = [0.5, 0.9, 0.95, 0.99, 0.999];

@@ -8,10 +8,10 @@ use std::sync::atomic::Ordering;
 use zebu_node::ConnId;
 use zebu_proto::OpCode;
 
-use crate::conn::Conn;
-use crate::java_text::Address;
-use crate::shared::Shared;
-use crate::stats::ConnStats;
+use crate::base::java_text::Address;
+use crate::connection::conn::Conn;
+use crate::state::shared::Shared;
+use crate::telemetry::stats::ConnStats;
 
 /// Maximum number of entries copied from the connection list while holding its lock.
 const PAGE: usize = 512;

@@ -12,10 +12,10 @@ use zebu_node::{Now, SessionHandle, SessionTracker, bucket_end};
 use zebu_proto::{Millis, SessionId, WallMillis};
 
 use super::connections;
-use crate::conn::Conn;
-use crate::events::{NodeEvent, ServerNode};
-use crate::java_text::{Address, Date, Escaped};
-use crate::shared::{ServerRole, Shared};
+use crate::base::java_text::{Address, Date, Escaped};
+use crate::connection::conn::Conn;
+use crate::state::events::{NodeEvent, ServerNode};
+use crate::state::shared::{ServerRole, Shared};
 
 /// Number of sessions that the node thread copies at a time. Copying this many takes about 10 µs.
 const SESSIONS_PAGE: usize = 512;
@@ -218,13 +218,13 @@ fn wall(mono: Millis, now: Now) -> WallMillis {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use zebu_config::Listen;
     use zebu_testkit::certificates::Authority;
     use zebu_testkit::socket::connect;
     use zebu_testkit::wait::until;
     use zebu_tls::{TlsContext, TlsSettings, Use};
 
     use super::*;
-    use crate::config::Listen;
     use crate::{Config, Server};
 
     #[test]

@@ -6,9 +6,10 @@
 use std::fmt::Write;
 use std::path::PathBuf;
 
-use crate::account;
-use crate::java_text::version;
-use crate::procfs;
+use zebu_config::account;
+
+use crate::base::java_text::version;
+use crate::base::procfs;
 
 const NOTHING: &str = "<NA>";
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use zebu_proto::quorum::MemberAddress;
 
-use crate::shared::Shared;
+use crate::state::shared::Shared;
 
 /// Answers `dirs` with the data directory sizes. Source: `DirsCommand`.
 pub(super) fn sizes(shared: &Shared) -> String {

@@ -23,13 +23,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zebu_config::FourLetterWords;
 use zebu_node::Close;
 use zebu_proto::jute::Write as _;
 
-use crate::config::FourLetterWords;
-use crate::conn::Conn;
-use crate::outbox::Flushed;
-use crate::shared::{ServerRole, Shared};
+use crate::connection::conn::Conn;
+use crate::connection::outbox::Flushed;
+use crate::state::shared::{ServerRole, Shared};
 
 pub(crate) mod connections;
 pub(crate) mod dump;
@@ -241,7 +241,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
         Word::Envi => assemble(&desk.files, shared, |_| environment::environment()).await?,
         Word::Conf => assemble(&desk.files, shared, files::configuration).await?,
         Word::Dirs => assemble(&desk.files, shared, files::sizes).await?,
-        Word::Mntr => assemble(&desk.files, shared, crate::metrics::mntr).await?,
+        Word::Mntr => assemble(&desk.files, shared, crate::ops::metrics::mntr).await?,
         Word::Stat => {
             let conn = conn.clone();
             assemble(&desk.listings, shared, move |shared| {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::connections;
-use crate::conn::Conn;
-use crate::java_text;
-use crate::java_text::Decimal;
-use crate::links::leader_stats::Sizes;
-use crate::metrics::conditions;
-use crate::shared::{ServerRole, Shared};
+use crate::base::java_text;
+use crate::base::java_text::Decimal;
+use crate::connection::conn::Conn;
+use crate::ops::metrics::conditions;
+use crate::state::links::leader_stats::Sizes;
+use crate::state::shared::{ServerRole, Shared};
 
 /// Answers `srvr` with an overview of the server. Source: `StatCommand`, `ServerStats.toString`.
 pub(super) fn server(shared: &Shared) -> String {
@@ -126,7 +126,7 @@ mod tests {
         let shared = &server.shared;
         let reports = |count: u64| {
             let line = format!("\nzk_digest_mismatches_count\t{count}\n");
-            crate::metrics::mntr(shared).contains(&line)
+            crate::ops::metrics::mntr(shared).contains(&line)
         };
         shared.ensemble.leader_stats.divergences.store(3, Ordering::Relaxed);
         assert!(reports(3));

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use zebu_node::{Connection, WatchCursor};
 use zebu_proto::SessionId;
 
-use crate::java_text::Escaped;
-use crate::shared::Shared;
+use crate::base::java_text::Escaped;
+use crate::state::shared::Shared;
 
 /// Number of watches to copy while holding the watch table's lock. Copying this many takes about 100 µs.
 const PAGE: usize = 2048;

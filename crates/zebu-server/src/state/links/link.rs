@@ -11,6 +11,7 @@ use bytes::{Buf, Bytes};
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
+use zebu_link::transport::Transport;
 use zebu_node::MemoryShares;
 use zebu_proto::jute::Write as _;
 use zebu_proto::quorum::SNAPSHOT_SIGNATURE;
@@ -21,10 +22,9 @@ use zebu_zab::LogRead;
 
 use super::broadcast::Section;
 use super::packets::{Outgoing, Packets, Traffic};
-use super::transport::Transport;
-use crate::applied::Applied;
-use crate::clock;
-use crate::stats::LearnerQueue;
+use crate::base::clock;
+use crate::state::applied::Applied;
+use crate::telemetry::stats::LearnerQueue;
 
 /// Maximum number of unsent bytes per connection. Must exceed the 256 MiB limit on requests in flight (see
 /// `limits.rs`), because a learner may forward all of those requests over its one connection to the leader.

@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use zebu_proto::Zxid;
 
-use crate::stats::LearnerQueue;
+use crate::telemetry::stats::LearnerQueue;
 
 /// One in this many packets is timed, to measure how long packets wait in the send queue. Source:
 /// `LearnerHandler.markerPacketInterval`.

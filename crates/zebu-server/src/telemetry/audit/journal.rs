@@ -7,14 +7,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
+use zebu_config::Audit;
 use zebu_node::ClientRequests;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Id, OpCode, SessionId, WallMillis, Xid};
 use zebu_tree::Outcome;
 
 use super::lines::{RestoreStage, ServerEvent};
-use crate::clock;
-use crate::config::Audit;
+use crate::base::clock;
 
 /// Queue capacity in bytes. If the queue is full, the node thread (which processes all writes) blocks until the audit
 /// thread catches up. The queue is unlikely to fill up, because the audit thread handles requests ten times as fast as

@@ -10,12 +10,12 @@
 use std::io::Write;
 
 use jiff::tz::TimeZone;
+use zebu_config::account;
 use zebu_proto::{Acl, CreateMode, Id, Perms, RequestedAcl, SessionId, WallMillis};
 use zebu_tree::access;
 
 use super::time::TimeText;
-use crate::account;
-use crate::java_text::Escaped;
+use crate::base::java_text::Escaped;
 
 /// The text between the timestamp and the first field of an audit line: the log level and the name of Java's audit
 /// logger.
@@ -340,7 +340,7 @@ mod tests {
     use zebu_proto::AclList;
 
     use super::*;
-    use crate::audit::time::TIME_BYTES;
+    use crate::telemetry::audit::time::TIME_BYTES;
 
     const SESSION: SessionId = SessionId(0x0100_006f_3d0a_0000);
 

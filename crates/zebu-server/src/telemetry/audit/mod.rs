@@ -10,14 +10,15 @@ use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use zebu_config::Audit;
+
 pub(crate) use self::journal::{AuditLog, Journal, path_of};
 use self::lines::Lines;
 pub(crate) use self::lines::{RestoreStage, ServerEvent};
 use self::output::Output;
 use self::queue::{LineQueue, LineSender};
 use self::recorder::Recorder;
-use crate::clock;
-use crate::config::Audit;
+use crate::base::clock;
 
 mod file;
 mod journal;

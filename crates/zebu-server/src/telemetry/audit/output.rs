@@ -2,10 +2,11 @@
 
 use std::time::{Duration, Instant};
 
+use zebu_config::Audit;
+
 use super::file::AuditFile;
 use super::lines::{ERROR, INFO};
 use super::time::TIME_BYTES;
-use crate::config::Audit;
 
 const LOG_TARGET: &str = "zebu_server::audit::output";
 
@@ -89,9 +90,10 @@ fn log(line: &str) {
 
 #[cfg(test)]
 mod tests {
+    use zebu_testkit::captured_log::CapturedLog;
+
     use super::*;
-    use crate::audit::lines::{Lines, ServerEvent};
-    use crate::captured_log::CapturedLog;
+    use crate::telemetry::audit::lines::{Lines, ServerEvent};
 
     #[test]
     fn lines_without_a_file_go_to_the_servers_log_with_their_level() {

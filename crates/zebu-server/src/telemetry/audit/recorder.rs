@@ -199,7 +199,7 @@ mod tests {
     use zebu_tree::Outcome;
 
     use super::*;
-    use crate::audit::journal::Journal;
+    use crate::telemetry::audit::journal::Journal;
 
     const SESSION: SessionId = SessionId(7);
 

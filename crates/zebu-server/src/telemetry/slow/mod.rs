@@ -7,13 +7,13 @@
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
+use zebu_config::Config;
 use zebu_node::{Answered, Now};
 use zebu_proto::txn::Txn;
 use zebu_proto::{Millis, OpCode, SessionId, WallMillis, Zxid};
 
 use self::spans::{Exporter, Traced};
-use crate::audit::path_of;
-use crate::config::Config;
+use crate::telemetry::audit::path_of;
 
 mod spans;
 
@@ -317,9 +317,9 @@ mod tests {
     use std::path::Path;
 
     use zebu_proto::Xid;
+    use zebu_testkit::captured_log::CapturedLog;
 
     use super::*;
-    use crate::captured_log::CapturedLog;
 
     fn slow_requests() -> SlowRequests {
         SlowRequests::new(&Config::for_test(Path::new("/data")))

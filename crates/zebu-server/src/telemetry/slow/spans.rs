@@ -22,7 +22,7 @@ use tokio::net::TcpStream;
 use zebu_proto::WallMillis;
 
 use super::Observed;
-use crate::random::random_seed;
+use crate::base::random::random_seed;
 
 const LOG_TARGET: &str = "zebu_server::slow::spans";
 

@@ -1,7 +1,25 @@
 //! Tests for election ports that use SASL.
 
+use zebu_link::protection::Protection;
+
 use super::*;
-use crate::ensemble::protection_tests::sasl;
+
+/// Returns the settings of a server that accepts logins, and does not log in itself.
+fn sasl(is_required: bool) -> Protection {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("jaas.conf");
+    let entry = r#"org.apache.zookeeper.server.auth.DigestLoginModule required user_a="x";"#;
+    std::fs::write(
+        &file,
+        format!("QuorumServer {{ {entry} }}; QuorumLearner {{ {entry} }};"),
+    )
+    .unwrap();
+    let mut config = crate::Config::for_test(dir.path());
+    config.sasl.jaas_file = Some(file);
+    config.ensemble.sasl.enabled = true;
+    config.ensemble.sasl.server_requires = is_required;
+    Protection::new(&config, |runtime| runtime).unwrap()
+}
 
 /// A peer with a lower sid sends its initial message and disconnects without authenticating. If SASL is optional, the
 /// server must connect back to that peer. If SASL is required, it must not.
@@ -9,7 +27,7 @@ use crate::ensemble::protection_tests::sasl;
 async fn a_server_with_a_lower_id_and_no_sasl_is_called_back_unless_sasl_is_required() {
     for is_required in [false, true] {
         let mut plan = Plan::new(2);
-        plan.config.protection = Arc::new(sasl("x", false, is_required));
+        plan.config.protection = Arc::new(sasl(is_required));
         let listener = plan.listener(1);
         let server = plan.start(2);
         let mut socket = plan.call(&server, 1, &plan.address(1).to_string()).await;

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering;
 
 use super::super::json::{Fields, Json};
 use super::fields;
-use crate::conn::Conn;
-use crate::java_text::Address;
-use crate::shared::Shared;
-use crate::words::{connections, dump, watches};
+use crate::base::java_text::Address;
+use crate::connection::conn::Conn;
+use crate::ops::words::{connections, dump, watches};
+use crate::state::shared::Shared;
 
 /// How much detail to report for each connection.
 #[derive(Clone, Copy, PartialEq, Eq)]

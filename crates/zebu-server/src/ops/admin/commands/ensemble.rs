@@ -7,7 +7,7 @@ use zebu_proto::quorum::{HostPort, Member, MemberAddress};
 
 use super::super::json::{Fields, Json};
 use super::fields;
-use crate::shared::{ServerRole, Shared};
+use crate::state::shared::{ServerRole, Shared};
 
 /// Returns the server id that admin commands report as the leader's id. On a learner, this is the server from which the
 /// learner receives transactions. For an observer, that server may actually be a follower.
@@ -57,7 +57,7 @@ pub(super) fn observers(shared: &Shared) -> Fields {
         Json::object([
             (
                 "remote_socket_address",
-                crate::java_text::Address(link.peer).to_string().into(),
+                crate::base::java_text::Address(link.peer).to_string().into(),
             ),
             ("sid", sid.0.into()),
             ("established", link.established.0.into()),

@@ -17,10 +17,10 @@ use super::Admin;
 use super::credentials::{self, Refusal};
 use super::foreign::{has_foreign_host, is_foreign};
 use super::json::{Fields, Json};
-use crate::audit::RestoreStage;
-use crate::java_text::Host;
-use crate::shared::Shared;
-use crate::words::{dump::Sessions, on_another_thread, wait_for_turn};
+use crate::base::java_text::Host;
+use crate::ops::words::{dump::Sessions, on_another_thread, wait_for_turn};
+use crate::state::shared::Shared;
+use crate::telemetry::audit::RestoreStage;
 
 mod clients;
 mod ensemble;
@@ -353,7 +353,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::shared::ServerRole;
+    use crate::state::shared::ServerRole;
     use crate::{Config, Server};
 
     #[test]

@@ -9,10 +9,10 @@ use zebu_http::{Request, StatusCode};
 
 use super::super::Admin;
 use super::{Answer, ensemble, fields, reply};
-use crate::activity::{self, Activity};
-use crate::restore::{RestoreError, Restored, abandon, restore};
-use crate::shared::Shared;
-use crate::thread::guarded;
+use crate::base::activity::{self, Activity};
+use crate::node::restore::{RestoreError, Restored, abandon, restore};
+use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::admin::commands::restore";
 

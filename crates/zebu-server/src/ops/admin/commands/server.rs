@@ -6,11 +6,11 @@ use std::time::UNIX_EPOCH;
 
 use super::super::json::{Fields, Json};
 use super::{clients, fields};
-use crate::java_text::version;
-use crate::links::leader_stats::Sizes;
-use crate::metrics::{self, Value};
-use crate::shared::{ServerRole, Shared};
-use crate::words::{environment, files, overview};
+use crate::base::java_text::version;
+use crate::ops::metrics::{self, Value};
+use crate::ops::words::{environment, files, overview};
+use crate::state::links::leader_stats::Sizes;
+use crate::state::shared::{ServerRole, Shared};
 
 pub(super) fn configuration(shared: &Shared) -> Fields {
     let config = &shared.config;

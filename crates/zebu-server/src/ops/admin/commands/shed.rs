@@ -7,9 +7,9 @@ use zebu_http::{Request, StatusCode};
 use zebu_node::Close;
 
 use super::{Answer, fields};
-use crate::random::random_seed;
-use crate::shared::Shared;
-use crate::words::{connections, on_another_thread, wait_for_turn};
+use crate::base::random::random_seed;
+use crate::ops::words::{connections, on_another_thread, wait_for_turn};
+use crate::state::shared::Shared;
 
 const LOG_TARGET: &str = "zebu_server::admin::commands::shed";
 

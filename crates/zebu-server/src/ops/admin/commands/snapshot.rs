@@ -14,8 +14,8 @@ use zebu_store::SnapshotFile;
 use super::super::Admin;
 use super::super::json::Json;
 use super::{Answer, reply};
-use crate::shared::Shared;
-use crate::snapshots::request_snapshot;
+use crate::state::shared::Shared;
+use crate::storage::snapshots::request_snapshot;
 
 const LOG_TARGET: &str = "zebu_server::admin::commands::snapshot";
 

@@ -5,9 +5,9 @@ use std::sync::atomic::Ordering;
 use super::Servers::{All, Leader, Masters, Members};
 use super::Unit::{Bytes, Count, Ms, Share};
 use super::{Metric, Number, Source, gauge, row};
-use crate::metrics::quotas::Quota;
-use crate::metrics::view::View;
-use crate::procfs;
+use crate::base::procfs;
+use crate::ops::metrics::quotas::Quota;
+use crate::ops::metrics::view::View;
 
 pub(super) static ROWS: &[Metric] = &[
     gauge("ephemerals_count", Count, All, "Ephemeral nodes", |view| {

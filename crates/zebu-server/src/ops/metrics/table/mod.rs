@@ -8,7 +8,7 @@
 //! `QuotaMetricsUtils`.
 
 use super::view::{Figures, Histogram, View};
-use crate::shared::ServerRole;
+use crate::state::shared::ServerRole;
 
 mod counters;
 mod gauges;

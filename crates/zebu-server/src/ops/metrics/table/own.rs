@@ -7,9 +7,9 @@ use zebu_proto::OpCode;
 use super::Servers::{All, Leader};
 use super::Unit::{Bytes, Count, Ms, Seconds, Us};
 use super::{Metric, Number, Source, counter, gauge, row, summary};
-use crate::clock;
-use crate::metrics::conditions;
-use crate::metrics::view::{Figures, Histogram, View};
+use crate::base::clock;
+use crate::ops::metrics::conditions;
+use crate::ops::metrics::view::{Figures, Histogram, View};
 
 /// Creates the row that counts the requests of one operation type.
 macro_rules! op {

@@ -2,8 +2,8 @@
 
 use super::Unit::{Bytes, Count, Ms};
 use super::{Metric, Source, detailed, no_detailed, no_summary, row, summary};
-use crate::metrics::view::Figures;
-use crate::stats::{Distribution, Namespaces};
+use crate::ops::metrics::view::Figures;
+use crate::telemetry::stats::{Distribution, Namespaces};
 
 const NO_SESSION_QUEUES: &str = "Reads that wait for a write of their client are answered right after that write";
 const NO_BATCHES: &str = "Reads and commits do not wait for each other in queues";

@@ -1,0 +1,9 @@
+//! A connection of a client as all threads see it, and the limits that apply to connections.
+
+pub(crate) mod accepted;
+pub(crate) mod admission;
+pub(crate) mod conn;
+pub(crate) mod connection_throttle;
+pub(crate) mod limits;
+pub(crate) mod outbox;
+pub(crate) mod sasl;

@@ -1,0 +1,7 @@
+//! What operators see of a server: the admin port, the console, metrics, four-letter words and the `kill -3` report.
+
+pub(crate) mod admin;
+pub(crate) mod console;
+pub(crate) mod metrics;
+pub(crate) mod report;
+pub(crate) mod words;

@@ -1,0 +1,15 @@
+//! What the threads of a server share. [`shared`] joins the parts, which do not know it.
+
+pub(crate) mod applied;
+pub(crate) mod disk_room;
+pub(crate) mod events;
+pub(crate) mod gate;
+pub(crate) mod heartbeat;
+pub(crate) mod leftovers;
+pub(crate) mod links;
+pub(crate) mod long_lists;
+pub(crate) mod memory_limit;
+pub(crate) mod shared;
+pub(crate) mod snapshot_requests;
+pub(crate) mod thread;
+pub(crate) mod word_turns;

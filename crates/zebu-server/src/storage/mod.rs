@@ -1,0 +1,6 @@
+//! Loads the data directory, and runs the threads that write and purge it.
+
+pub(crate) mod log_thread;
+pub(crate) mod recovery;
+pub(crate) mod room_thread;
+pub(crate) mod snapshots;
