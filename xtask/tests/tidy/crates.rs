@@ -6,8 +6,8 @@ use crate::expect_none;
 use crate::tree::{self, Package};
 
 /// Every workspace crate and the crates that it may depend on, as in `ARCHITECTURE.md`. A new crate or dependency is a
-/// design decision: change this table and that file together.
-const EDGES: [(&str, &[&str]); 18] = [
+/// design decision: change this table and that file together. A crate uses only those before it.
+const EDGES: &[(&str, &[&str])] = &[
     ("zebu-proto", &[]),
     ("zebu-tree", &["zebu-proto"]),
     ("zebu-zab", &["zebu-proto"]),
@@ -18,12 +18,22 @@ const EDGES: [(&str, &[&str]); 18] = [
     ("zebu-tls", &["zebu-proto"]),
     ("zebu-sasl", &["zebu-proto"]),
     ("zebu-http", &["zebu-tls"]),
+    ("zebu-testkit", &["zebu-tls"]),
+    ("zebu-client", &["zebu-proto", "zebu-tls", "zebu-sasl"]),
+    (
+        "zebu-config",
+        &["zebu-proto", "zebu-tree", "zebu-store", "zebu-tls", "zebu-sasl"],
+    ),
+    ("zebu-link", &["zebu-proto", "zebu-tls", "zebu-sasl", "zebu-config"]),
     (
         "zebu-server",
         &[
             "zebu-tls",
             "zebu-sasl",
             "zebu-http",
+            "zebu-client",
+            "zebu-config",
+            "zebu-link",
             "zebu-proto",
             "zebu-tree",
             "zebu-zab",
@@ -35,7 +45,14 @@ const EDGES: [(&str, &[&str]); 18] = [
     ),
     (
         "zebu-cli",
-        &["zebu-proto", "zebu-store", "zebu-tls", "zebu-sasl", "zebu-server"],
+        &[
+            "zebu-proto",
+            "zebu-store",
+            "zebu-tls",
+            "zebu-sasl",
+            "zebu-client",
+            "zebu-server",
+        ],
     ),
     (
         "zebu-sim",
@@ -50,7 +67,6 @@ const EDGES: [(&str, &[&str]); 18] = [
         ],
     ),
     ("zebu-bench", &[]),
-    ("zebu-fuzz", &["zebu-fuzz-targets"]),
     (
         "zebu-fuzz-targets",
         &[
@@ -65,12 +81,12 @@ const EDGES: [(&str, &[&str]); 18] = [
             "zebu-server",
         ],
     ),
-    ("zebu-testkit", &[]),
+    ("zebu-fuzz", &["zebu-fuzz-targets"]),
     ("xtask", &["zebu-testkit"]),
 ];
 
 /// Returns the dependencies that `EDGES` does not allow, including test-only ones. If a test in crate A needs crate B
-/// and that dependency is forbidden, move the test to B.
+/// and that dependency is forbidden, move the test to B. Any test may use the testkit.
 fn forbidden_edges(packages: &[Package]) -> Vec<String> {
     let mut findings = Vec::new();
     for package in packages {
@@ -79,6 +95,9 @@ fn forbidden_edges(packages: &[Package]) -> Vec<String> {
             continue;
         };
         for dependency in package.dependencies.iter().filter(|dependency| dependency.ours) {
+            if dependency.for_tests && dependency.name == "zebu-testkit" {
+                continue;
+            }
             // A crate may depend on itself to enable a feature for its tests.
             if dependency.name != package.name && !allowed.contains(&&*dependency.name) {
                 findings.push(format!("{} may not use {}", package.name, dependency.name));
@@ -91,6 +110,18 @@ fn forbidden_edges(packages: &[Package]) -> Vec<String> {
 #[test]
 fn crates_use_only_what_they_may() {
     expect_none(&forbidden_edges(&tree::packages()));
+}
+
+#[test]
+fn crates_are_listed_in_the_order_of_their_dependencies() {
+    for (at, (name, allowed)) in EDGES.iter().enumerate() {
+        for used in *allowed {
+            assert!(
+                EDGES[..at].iter().any(|(earlier, _)| earlier == used),
+                "{name} is listed before {used}"
+            );
+        }
+    }
 }
 
 #[test]

@@ -3,7 +3,8 @@
 //! - [`crates`]: allowed dependencies between crates, lint settings, and that `ARCHITECTURE.md` lists every crate;
 //! - [`purity`]: the crates meant to be free of I/O do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
-//! - [`imports`]: the server's modules have no import cycles;
+//! - [`imports`]: the server's folders import each other in one order, and their modules have no import cycles;
+//! - [`log_targets`]: the server's log targets do not depend on where a file lies;
 //! - [`text`]: text that must not appear in any project file.
 //!
 //! Each check returns a list of findings, each naming the offending file or crate. An empty list passes.
@@ -12,6 +13,7 @@
 
 mod crates;
 mod imports;
+mod log_targets;
 mod modules;
 mod purity;
 mod text;
