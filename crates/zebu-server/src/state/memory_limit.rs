@@ -125,7 +125,7 @@ impl MemoryLimit {
         state.tree_bytes_min = state.tree_bytes_min.min(state.used.tree);
         if state.used.tree - state.tree_bytes_min >= UNMEASURED_BYTES_MAX {
             state.tree_bytes_min = state.used.tree;
-            state.used.process = process_bytes().unwrap_or(state.used.process);
+            state.used.process = anonymous_bytes().unwrap_or(state.used.process);
         }
         let (shares, used) = (self.shares, state.used);
         state.level = if shares.is_short(used, state.level == Level::GrowthRefused) {
