@@ -2,8 +2,9 @@
 
 use std::fmt::Write as _;
 
-use crate::shell::client::ServersError;
-use crate::shell::protection::ProtectionError;
+use zebu_client::ServersError;
+
+use crate::protection::ProtectionError;
 
 /// A command's exit codes and their meanings.
 pub(crate) type Codes = [(u8, &'static str)];

@@ -5,12 +5,12 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use zebu_client::words::{self, Level};
+use zebu_client::{Server, Servers};
 
 use crate::exit_codes::{self, Failure};
-use crate::shell::client::{Server, Servers};
-use crate::shell::protection::ProtectionOptions;
+use crate::protection::ProtectionOptions;
 use crate::status::Ask;
-use crate::status::answer::{self, Level};
 
 /// Ports to query if no address is given: the default admin port and the default client port.
 const DEFAULT_PORTS: [u16; 2] = [8080, 2181];
@@ -113,7 +113,7 @@ impl Question {
 
 /// Makes the text of `/readyz` from the response to `srvr` of a server that serves clients.
 fn by_conditions(response: &str) -> Result<String, String> {
-    let conditions = answer::conditions(response);
+    let conditions = words::conditions(response);
     let is_ready = conditions.iter().all(|condition| condition.level != Level::NotReady);
     let lines = conditions.iter().map(|condition| match condition.level {
         Level::NotReady => format!("not ready: {}", condition.text),

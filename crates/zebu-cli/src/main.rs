@@ -9,6 +9,7 @@ mod health;
 mod inspect;
 mod log;
 mod options;
+mod protection;
 mod purge;
 mod serve;
 mod shell;

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use zebu_client::Server;
+use zebu_client::words::{Mode, Refusal};
 use zebu_proto::quorum::QuorumConfig;
 use zebu_server::Config;
 
 use super::finding::Findings;
-use crate::shell::client::Server;
-use crate::status::answer::{Mode, Refusal};
 use crate::status::ask::{Ask, Seen};
 use crate::status::verdict::{self, Verdict};
 
@@ -342,7 +342,7 @@ mod tests {
 
     use super::super::finding::Severity;
     use super::*;
-    use crate::shell::client::Protection;
+    use zebu_client::Protection;
 
     const DUMP: &str = "SessionTracker dump:\nSession Sets (2)/(1):\n0 expire at Thu Jan 01 00:00:10 UTC 1970:\n\
                         1 expire at Thu Jan 01 00:00:12 UTC 1970:\n\t0x1000a\nephemeral nodes dump:\n\
@@ -428,11 +428,11 @@ mod tests {
     fn settings_that_differ_between_members_are_reported_with_their_servers() {
         let answers = |tick: &str| {
             let text = format!("tickTime={tick}\nclientPort={tick}\nserverId=0\n");
-            crate::status::answer::conf(&text).unwrap()
+            zebu_client::words::conf(&text).unwrap()
         };
         let seen = ["2000", "3000"].map(|tick| Seen {
             server: Server::new(&format!("zk{tick}"), 1),
-            served: crate::status::answer::srvr(SRVR),
+            served: zebu_client::words::srvr(SRVR),
             monitored: Err(Refusal::NotAllowed),
             configured: Ok(answers(tick)),
             digests: Err(Refusal::NotAllowed),
@@ -451,8 +451,8 @@ mod tests {
         let seen = |ahead_ms: [i64; 2]| {
             ahead_ms.map(|ms| Seen {
                 server: Server::new("zk", 1),
-                served: crate::status::answer::srvr(SRVR),
-                monitored: Ok(crate::status::answer::Monitored {
+                served: zebu_client::words::srvr(SRVR),
+                monitored: Ok(zebu_client::words::Monitored {
                     clock_ahead_ms: Some(ms),
                     ..Default::default()
                 }),

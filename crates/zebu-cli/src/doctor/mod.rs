@@ -15,14 +15,14 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use zebu_client::{Server, Servers};
 use zebu_proto::Sid;
 use zebu_server::Config;
 use zebu_server::config::explain;
 
 use crate::exit_codes;
 use crate::options::{Defines, ReportOptions};
-use crate::shell::client::{Server, Servers};
-use crate::shell::protection::ProtectionOptions;
+use crate::protection::ProtectionOptions;
 use crate::status::{Ask, verdict};
 use finding::{Findings, Severity};
 use members::Members;

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use std::sync::Arc;
 
 use jiff::tz::TimeZone;
+use zebu_client::Servers;
 use zebu_proto::text::{self, Encoding, Text};
 
-use super::client::Servers;
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
 use super::run::Flow;
@@ -96,7 +96,7 @@ fn announce(format: Format) -> Announce {
         return zk_cli::announce();
     }
     Arc::new(move |event, chroot| {
-        if matches!(event, super::client::Event::State(_)) {
+        if matches!(event, zebu_client::Event::State(_)) {
             return;
         }
         // Ignore write errors. If the output stream is closed, the next command will report that.

@@ -3,11 +3,11 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use thiserror::Error;
+use zebu_client::{Servers, ServersError};
 use zebu_proto::client::{AddWatchMode, WatcherType};
 use zebu_proto::{Acl, CreateMode, Owner};
 
 use super::acl::{self, AclError};
-use super::client::{Servers, ServersError};
 use super::path::{NodePath, PathError};
 use super::spec::{COMMANDS, Spec, Verb};
 use super::words::{Unclosed, Word};

@@ -1,7 +1,8 @@
 //! Completes the word at the cursor. The first word completes to a command, a word starting with a dash to an option,
 //! and one starting with a slash to a path.
 
-use super::client::child_path;
+use zebu_client::child_path;
+
 use super::context::Context;
 use super::path::NodePath;
 use super::spec::{COMMANDS, Spec};

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use super::client::{Client, ClientConfig, ClientError, Event, Protection, Servers, SessionState};
+use zebu_client::{Client, ClientConfig, ClientError, Event, Protection, Servers, SessionState};
+
 use super::error::ShellError;
 use super::events::state_name;
 use super::path::Chroot;

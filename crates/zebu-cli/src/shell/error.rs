@@ -6,12 +6,12 @@
 use std::io;
 
 use thiserror::Error;
+use zebu_client::{ClientError, Loss};
 use zebu_proto::ErrorCode;
 
-use super::client::{ClientError, Loss};
 use super::command::UsageError;
 use super::path::NodePath;
-use super::protection::ProtectionError;
+use crate::protection::ProtectionError;
 
 /// Why a command failed.
 #[derive(Debug, Error)]

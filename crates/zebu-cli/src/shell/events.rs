@@ -1,8 +1,8 @@
 //! Formats events as text or JSON.
 
 use serde_json::{Value, json};
+use zebu_client::{End, Event, Removed, SessionState};
 
-use super::client::{End, Event, Removed, SessionState};
 use super::path::Chroot;
 use super::sink::Format;
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
 use jiff::tz::TimeZone;
+use zebu_client::{Event, Servers, SessionState};
 
-use super::client::{Event, Servers, SessionState};
 use super::context::{Context, Settings};
 use super::error::ShellError;
 use super::events;

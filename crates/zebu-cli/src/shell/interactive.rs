@@ -14,8 +14,8 @@ use rustyline::hint::Hinter;
 use rustyline::history::DefaultHistory;
 use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter, Helper};
+use zebu_client::Servers;
 
-use super::client::Servers;
 use super::complete::complete;
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;

@@ -5,12 +5,11 @@
 //! 1. `interactive` reads the line from a terminal, or `batch` reads it from a pipe or file.
 //! 2. `words` splits the line into words.
 //! 3. `command` parses the words, using the command table in `spec`.
-//! 4. `run` executes the command, using the session provided by `client`.
+//! 4. `run` executes the command, using the session provided by `zebu_client`.
 //! 5. `sink` prints the results as text or JSON.
 
 mod acl;
 mod batch;
-pub(crate) mod client;
 mod command;
 mod complete;
 mod context;
@@ -19,11 +18,9 @@ mod events;
 mod follow;
 mod help;
 mod interactive;
-mod java;
 mod json;
 mod outcome;
 mod path;
-pub(crate) mod protection;
 mod quota;
 mod run;
 mod sink;
@@ -44,14 +41,13 @@ use std::time::Duration;
 
 use clap::Args;
 use jiff::tz::TimeZone;
+use zebu_client::{Protection, Servers};
 
 use crate::exit_codes;
-use client::{Protection, Servers};
+use crate::protection::{JavaProperties, ProtectionError, ProtectionOptions};
 use command::{Command, UsageError};
 use context::{Announce, Context, Settings};
 use error::ShellError;
-use java::JavaProperties;
-use protection::{ProtectionError, ProtectionOptions};
 use sink::{ForTerminal, Format, Sink, write_error};
 use words::Word;
 

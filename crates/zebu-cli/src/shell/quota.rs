@@ -8,9 +8,9 @@
 
 use std::collections::BTreeMap;
 
+use zebu_client::{Client, ClientError, child_path};
 use zebu_proto::{AclList, CreateMode, ErrorCode};
 
-use super::client::{Client, ClientError, child_path};
 use super::command::Limit;
 use super::error::{On as _, ShellError};
 use super::outcome::Outcome;

@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use zebu_client::{Client, ClientError};
 use zebu_proto::ErrorCode;
 
-use super::client::{Client, ClientError};
 use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, Surplus, UsageError};
 use super::context::Context;
 use super::error::{On as _, ShellError};

@@ -2,10 +2,10 @@
 
 use std::collections::VecDeque;
 
+use zebu_client::{Client, ClientError, Ticket, child_path};
 use zebu_proto::ErrorCode;
 use zebu_proto::client::Request;
 
-use super::client::{Client, ClientError, Ticket, child_path};
 use super::error::{On as _, ShellError, Target};
 
 /// How many getChildren requests to pipeline during a tree walk. Without pipelining, the walk would wait a full round

@@ -8,8 +8,9 @@ use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use zebu_client::{Event, SessionState};
+
 use super::Shell;
-use super::client::{Event, SessionState};
 use super::command::UsageError;
 use super::context::{Announce, Context};
 use super::error::ShellError;

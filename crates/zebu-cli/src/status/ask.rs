@@ -1,17 +1,13 @@
 //! Queries servers, with time and size limits on each response.
 
-use std::io::{self, Read as _};
+use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use zebu_client::words::{self, Configured, Digests, Monitored, Refusal, Served, clean};
+use zebu_client::{Client, ClientConfig, Protection, Server};
 use zebu_proto::quorum::QuorumConfig;
-use zebu_tls::looks_like_tls;
 
-use super::answer::{self, Configured, Digests, Monitored, Refusal, Served, clean};
-use crate::shell::client::{Channel, Client, ClientConfig, Protection, Server, left, too_late};
-
-/// Maximum response size in bytes. An `mntr` response is about 30 KiB.
-const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Maximum size, in bytes, of the ensemble membership list that is stored in the [`CONFIG`] node.
 const NODE_BYTES_MAX: usize = 1 << 20;
 /// Polling interval for a server that has not caught up with the leader yet.
@@ -51,7 +47,7 @@ impl Ask {
     }
 
     fn query(&self, server: &Server) -> Seen {
-        let served = self.word(server, "srvr").and_then(|text| answer::srvr(&text));
+        let served = self.word(server, "srvr").and_then(|text| words::srvr(&text));
         if let Err(refusal @ (Refusal::Silent(_) | Refusal::Nonsense(_))) = &served {
             // The server did not send a usable response to `srvr`. Skip the other commands, because they would fail in
             // the same way.
@@ -67,21 +63,21 @@ impl Ask {
         Seen {
             server: server.clone(),
             served,
-            monitored: self.word(server, "mntr").and_then(|text| answer::mntr(&text)),
-            configured: self.word(server, "conf").and_then(|text| answer::conf(&text)),
-            digests: self.word(server, "hash").and_then(|text| answer::hash(&text)),
+            monitored: self.word(server, "mntr").and_then(|text| words::mntr(&text)),
+            configured: self.word(server, "conf").and_then(|text| words::conf(&text)),
+            digests: self.word(server, "hash").and_then(|text| words::hash(&text)),
         }
     }
 
     /// Polls each server that has not applied `zxid` yet, until it catches up or the `within` timeout expires.
-    pub(crate) fn wait_for_zxid(&self, zxid: answer::Zxid, seen: &mut [Seen]) {
+    pub(crate) fn wait_for_zxid(&self, zxid: words::Zxid, seen: &mut [Seen]) {
         let deadline = Instant::now() + self.within;
         thread::scope(|scope| {
             for seen in seen {
                 scope.spawn(move || {
                     while seen.served.as_ref().is_ok_and(|served| served.zxid < zxid) && Instant::now() < deadline {
                         thread::sleep(PAUSE);
-                        if let Ok(served) = self.word(&seen.server, "srvr").and_then(|text| answer::srvr(&text)) {
+                        if let Ok(served) = self.word(&seen.server, "srvr").and_then(|text| words::srvr(&text)) {
                             seen.served = Ok(served);
                         }
                     }
@@ -96,7 +92,7 @@ impl Ask {
         thread::sleep(PAUSE);
         for one in seen {
             let Ok(served) = &mut one.served else { continue };
-            let again = self.word(&one.server, "srvr").and_then(|text| answer::srvr(&text));
+            let again = self.word(&one.server, "srvr").and_then(|text| words::srvr(&text));
             if !again.is_ok_and(|again| (again.zxid, again.nodes) == (served.zxid, served.nodes)) {
                 served.nodes = None;
             }
@@ -108,7 +104,7 @@ impl Ask {
         thread::scope(|scope| {
             for seen in seen.iter_mut().filter(|seen| seen.digests.is_ok()) {
                 scope.spawn(move || {
-                    seen.digests = self.word(&seen.server, "hash").and_then(|text| answer::hash(&text));
+                    seen.digests = self.word(&seen.server, "hash").and_then(|text| words::hash(&text));
                 });
             }
         });
@@ -143,36 +139,9 @@ impl Ask {
     /// Sends a four-letter command and returns the raw response.
     ///
     /// # Errors
-    /// If no complete response arrives in time, or the response is longer than [`ANSWER_BYTES_MAX`].
+    /// See [`words::send`].
     pub(crate) fn send(&self, server: &Server, word: &str) -> io::Result<Vec<u8>> {
-        let deadline = Instant::now() + self.within;
-        let mut channel = Channel::open(server, self.protection.tls.as_deref(), self.within)?;
-        channel.send(word.as_bytes())?;
-        let mut answer = Vec::new();
-        let mut chunk = [0; 16 << 10];
-        loop {
-            channel.set_read_timeout(left(deadline)?)?;
-            match channel.read(&mut chunk) {
-                Ok(0) if self.protection.tls.is_none() && looks_like_tls(&answer) == Some(true) => {
-                    let text = "the server answered with a TLS alert. A port for TLS needs --trust-store";
-                    return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-                }
-                Ok(0) => return Ok(answer),
-                Ok(bytes) => answer.extend_from_slice(&chunk[..bytes]),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(too_late()),
-                // Accept the response despite the connection reset. A Java server resets the connection if it closes
-                // its socket with input still unread.
-                Err(error) if error.kind() == io::ErrorKind::ConnectionReset && !answer.is_empty() => {
-                    return Ok(answer);
-                }
-                Err(error) => return Err(error),
-            }
-            if answer.len() > ANSWER_BYTES_MAX {
-                let text = format!("the answer to {word} is longer than {ANSWER_BYTES_MAX} bytes");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
-            }
-        }
+        words::send(server, self.protection.tls.as_deref(), word, self.within)
     }
 }
 
@@ -210,7 +179,7 @@ mod tests {
     fn endless_answer_is_cut_off_at_the_limit() {
         let (server, thread) = talker(vec![b'x'; 64 << 10], usize::MAX);
         let refusal = ask(PATIENCE).word(&server, "srvr").unwrap_err();
-        let text = format!("the answer to srvr is longer than {ANSWER_BYTES_MAX} bytes");
+        let text = format!("the answer to srvr is longer than {} bytes", words::ANSWER_BYTES_MAX);
         assert_eq!(refusal, Refusal::Silent(text));
         thread.join().unwrap();
     }

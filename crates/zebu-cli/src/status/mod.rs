@@ -1,9 +1,8 @@
 //! `zebu status`: reports the state of an ensemble of zebu and Java servers.
 //!
-//! `ask` sends four-letter commands, which every ZooKeeper server supports, and `answer` parses the responses.
+//! `ask` sends four-letter commands, which every ZooKeeper server supports, and collects the responses.
 //! `verdict` and `trees` find problems, and `report` prints a table or JSON.
 
-pub(crate) mod answer;
 pub(crate) mod ask;
 mod report;
 #[cfg(test)]
@@ -18,13 +17,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
+use zebu_client::words::{self, Mode};
+use zebu_client::{Server, Servers};
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
 use crate::exit_codes::Failure;
-use crate::shell::client::{Server, Servers};
-use crate::shell::protection::{ProtectionError, ProtectionOptions};
-use answer::Mode;
+use crate::protection::{ProtectionError, ProtectionOptions};
 pub(crate) use ask::Ask;
 use ask::Seen;
 use report::Report;
@@ -138,7 +137,7 @@ impl Ask {
 
     /// Asks again where responses may differ only because they were given at different moments. Returns the zxid that
     /// the leader reported, which the other servers have had time to reach.
-    pub(crate) fn settle(&self, seen: &mut [Seen]) -> Option<answer::Zxid> {
+    pub(crate) fn settle(&self, seen: &mut [Seen]) -> Option<words::Zxid> {
         let target = verdict::leader(seen).map(|(_, served)| served.zxid);
         if let Some(target) = target.filter(|target| target.counter() > 0) {
             self.wait_for_zxid(target, seen);

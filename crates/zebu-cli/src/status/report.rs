@@ -3,10 +3,10 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use zebu_client::words::{Mode, Refusal, Zxid};
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-use super::answer::{Mode, Refusal, Zxid};
 use super::ask::Seen;
 use super::trees;
 use super::verdict::{self, Verdict};

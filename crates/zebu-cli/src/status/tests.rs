@@ -1,10 +1,10 @@
 //! Tests which problems and notes are reported for faulty ensembles.
 
-use super::answer::{Configured, Digests, Mode, Monitored, Refusal, Served, Zxid};
 use super::ask::Seen;
 use super::report::Report;
 use super::verdict::{Verdict, judge, judge_selection};
-use crate::shell::client::Server;
+use zebu_client::Server;
+use zebu_client::words::{Configured, Digests, Mode, Monitored, Refusal, Served, Zxid};
 use zebu_proto::quorum::QuorumConfig;
 
 const EPOCH: u64 = 0x2_0000_0000;
@@ -288,7 +288,7 @@ problem: zk3:2181 is at 0x2000000c6, but the leader was already at 0x2000000c8: 
 fn conditions_of_a_server_are_reported_with_srvr_alone() {
     let mut seen = three().map(only_srvr);
     let lines = "Mode: follower\nNot ready: a: b\nProblem: \u{1b}c\nWarning: d\n";
-    seen[0].served.as_mut().unwrap().conditions = super::answer::conditions(lines);
+    seen[0].served.as_mut().unwrap().conditions = zebu_client::words::conditions(lines);
     assert_eq!(
         check(&seen, &["zk1:2181: a: b", "zk1:2181: c"]).warnings,
         ["zk1:2181: d"]

@@ -1,6 +1,7 @@
 //! Finds servers whose tree differs from that of the others.
 
-use super::answer::{Mode, Zxid};
+use zebu_client::words::{Mode, Zxid};
+
 use super::ask::Seen;
 use super::verdict::{self, Verdict};
 

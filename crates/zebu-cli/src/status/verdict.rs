@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
+use zebu_client::Server;
+use zebu_client::words::{Level, Mode, Refusal, Served, Zxid, clean};
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-use super::answer::{Level, Mode, Refusal, Served, Zxid, clean};
 use super::ask::Seen;
 use super::trees;
-use crate::shell::client::Server;
 
 const READS_ONLY: &str =
     "has no leader and serves reads only: start a quorum of the servers, and check their connections";

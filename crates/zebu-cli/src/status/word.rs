@@ -4,11 +4,12 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
+use zebu_client::Servers;
+use zebu_client::words;
 
-use super::{Ask, answer};
+use super::Ask;
 use crate::exit_codes::Failure;
-use crate::shell::client::Servers;
-use crate::shell::protection::ProtectionOptions;
+use crate::protection::ProtectionOptions;
 
 /// Send a four-letter word to a server, and print the answer.
 #[derive(Args)]
@@ -39,7 +40,7 @@ impl Word {
             Ok(text) => {
                 // Ignore write errors, so that a closed output stream does not change the exit code.
                 let _ = io::stdout().write_all(&text);
-                match answer::is_refusal(&String::from_utf8_lossy(&text)) {
+                match words::is_refusal(&String::from_utf8_lossy(&text)) {
                     true => ExitCode::FAILURE,
                     false => ExitCode::SUCCESS,
                 }

@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
+use zebu_client::{Event, Protection, Servers};
 use zebu_server::{Config, Server};
 
-use super::client::{Event, Protection, Servers};
 use super::context::{Context, Settings};
 use super::error::ShellError;
 use super::events;

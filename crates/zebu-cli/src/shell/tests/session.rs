@@ -1,8 +1,8 @@
 //! Tests sessions and the command history.
 
+use zebu_client::{Login, ServerPrincipals};
 use zebu_sasl::{ClientLogin, Service};
 
-use super::super::client::{Login, ServerPrincipals};
 use super::*;
 
 #[test]
@@ -261,6 +261,7 @@ fn user_is_authenticated_on_every_connection() {
             login: Some(Login {
                 user: ClientLogin::with_password(Service::Clients, "bob", password.into()),
                 servers: ServerPrincipals::default(),
+                canonical_host: |_| None,
             }),
         },
         ..SETTINGS

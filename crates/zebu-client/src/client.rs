@@ -1,18 +1,7 @@
-//! A small blocking ZooKeeper client with one session. Any thread can send requests.
-//!
-//! The client handles the protocol, the session and its watches. It does not know about commands, output formats or
-//! chroots: every path is a full path on the server. Start reading at [`Client`]. The `session` module contains the
-//! background thread that keeps the session alive.
+//! The calls of a session.
 
-mod channel;
-mod error;
-mod frame;
-mod protection;
-mod servers;
-mod session;
 #[cfg(test)]
 mod tests;
-mod watches;
 
 use std::io;
 use std::sync::Arc;
@@ -22,14 +11,8 @@ use std::time::Duration;
 use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType, response};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, SessionId, Stat};
 
-pub(crate) use channel::{Channel, left, too_late};
-pub(crate) use error::{ClientError, Loss};
-pub(crate) use protection::{Login, Protection, ServerPrincipals};
-pub(crate) use servers::{Server, Servers, ServersError};
-pub(crate) use session::{ClientConfig, End, Event, SessionState, Ticket};
-pub(crate) use watches::Removed;
-
-use session::{Reply, Session};
+use crate::error::ClientError;
+use crate::session::{ClientConfig, End, Event, Reply, Session, SessionState, Ticket};
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
 ///
@@ -47,7 +30,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// executed it.
 ///
 /// Dropping the client closes its connection. Only [`Client::close`] closes the session on the server.
-pub(crate) struct Client {
+pub struct Client {
     session: Arc<Session>,
     thread: Option<JoinHandle<()>>,
 }
@@ -58,7 +41,7 @@ impl Client {
     ///
     /// # Errors
     /// If the thread cannot be started.
-    pub(crate) fn start(config: ClientConfig, on_event: impl Fn(Event) + Send + Sync + 'static) -> io::Result<Self> {
+    pub fn start(config: ClientConfig, on_event: impl Fn(Event) + Send + Sync + 'static) -> io::Result<Self> {
         let session = Arc::new(Session::new(config, Box::new(on_event)));
         let thread = std::thread::Builder::new().name("zebu-shell-session".into()).spawn({
             let session = session.clone();
@@ -74,22 +57,22 @@ impl Client {
     ///
     /// # Errors
     /// If the client has tried all servers without success, or the session has ended.
-    pub(crate) fn wait_connected(&self) -> Result<(), ClientError> {
+    pub fn wait_connected(&self) -> Result<(), ClientError> {
         self.session.wait_connected()
     }
 
     /// Returns the session state.
-    pub(crate) fn state(&self) -> SessionState {
+    pub fn state(&self) -> SessionState {
         self.session.phase()
     }
 
     /// Returns the session id, or [`SessionId::NONE`] before the first connection.
-    pub(crate) fn session_id(&self) -> SessionId {
+    pub fn session_id(&self) -> SessionId {
         self.session.session_id()
     }
 
     /// Closes the session, which deletes its ephemeral nodes. Does nothing if the session has already ended.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         if matches!(self.state(), SessionState::Connected | SessionState::ConnectedReadOnly)
             && let Ok(ticket) = self.session.submit(&Request::CloseSession)
         {
@@ -108,7 +91,7 @@ impl Client {
     ///
     /// # Errors
     /// If there is no connection. Nothing was sent in this case.
-    pub(crate) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
+    pub fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
         self.session.submit(request)
     }
 
@@ -124,7 +107,7 @@ impl Client {
     ///
     /// # Errors
     /// If no reply arrives, or the server rejected the request.
-    pub(crate) fn wait_children(&self, ticket: Ticket) -> Result<Vec<String>, ClientError> {
+    pub fn wait_children(&self, ticket: Ticket) -> Result<Vec<String>, ClientError> {
         Ok(response::children(&self.wait(ticket)?)?.0)
     }
 
@@ -147,7 +130,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn create(
+    pub fn create(
         &self,
         path: &str,
         data: Option<&[u8]>,
@@ -179,7 +162,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
+    pub fn delete(&self, path: &str, version: i32) -> Result<(), ClientError> {
         let path = path.into();
         self.write(&Request::Delete { path, version }).map(|_| ())
     }
@@ -188,7 +171,7 @@ impl Client {
     ///
     /// # Errors
     /// Returns the index of the node that could not be deleted, or `None` if the request as a whole failed.
-    pub(crate) fn delete_all(&self, paths: &[String]) -> Result<(), (Option<usize>, ClientError)> {
+    pub fn delete_all(&self, paths: &[String]) -> Result<(), (Option<usize>, ClientError)> {
         let ops = paths
             .iter()
             .map(|path| MultiOp::Delete {
@@ -210,7 +193,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
+    pub fn exists(&self, path: &str, watch: bool) -> Result<Option<Stat>, ClientError> {
         let path = path.into();
         match self.read(&Request::Exists { path, watch }) {
             Ok(body) => Ok(Some(response::stat(&body)?)),
@@ -223,7 +206,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
+    pub fn data(&self, path: &str, watch: bool) -> Result<(Option<Vec<u8>>, Stat), ClientError> {
         let path = path.into();
         Ok(response::data(&self.read(&Request::GetData { path, watch })?)?)
     }
@@ -232,7 +215,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, ClientError> {
+    pub fn set_data(&self, path: &str, data: Option<&[u8]>, version: i32) -> Result<Stat, ClientError> {
         let path = path.into();
         let body = self.write(&Request::SetData { path, data, version })?;
         Ok(response::stat(&body)?)
@@ -242,7 +225,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
+    pub fn acl(&self, path: &str) -> Result<(Vec<Acl>, Stat), ClientError> {
         let path = path.into();
         Ok(response::acl(&self.read(&Request::GetAcl { path })?)?)
     }
@@ -251,7 +234,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, ClientError> {
+    pub fn set_acl(&self, path: &str, acl: &[Acl], version: i32) -> Result<Stat, ClientError> {
         let path = path.into();
         let acl = RequestedAcl::List(AclList::new(acl.to_vec()));
         let body = self.write(&Request::SetAcl { path, acl, version })?;
@@ -262,7 +245,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), ClientError> {
+    pub fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), ClientError> {
         let path = path.into();
         Ok(response::children(&self.read(&Request::GetChildren2 { path, watch })?)?)
     }
@@ -271,7 +254,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn all_children_number(&self, path: &str) -> Result<i32, ClientError> {
+    pub fn all_children_number(&self, path: &str) -> Result<i32, ClientError> {
         let path = path.into();
         let body = self.read(&Request::GetAllChildrenNumber { path })?;
         Ok(response::all_children_number(&body)?)
@@ -281,7 +264,7 @@ impl Client {
     ///
     /// # Errors
     /// If there is no connection.
-    pub(crate) fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
+    pub fn ephemerals(&self, prefix: &str) -> Result<Vec<String>, ClientError> {
         let prefix = Some(prefix.into());
         let body = self.read(&Request::GetEphemerals { prefix })?;
         Ok(response::ephemerals(&body)?)
@@ -291,7 +274,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn sync(&self, path: &str) -> Result<(), ClientError> {
+    pub fn sync(&self, path: &str) -> Result<(), ClientError> {
         let path = Some(path.into());
         self.read(&Request::Sync { path }).map(|_| ())
     }
@@ -300,7 +283,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn identities(&self) -> Result<Vec<(String, String)>, ClientError> {
+    pub fn identities(&self) -> Result<Vec<(String, String)>, ClientError> {
         Ok(response::identities(&self.read(&Request::WhoAmI)?)?)
     }
 
@@ -309,7 +292,7 @@ impl Client {
     /// # Errors
     /// If the server rejects the credentials, in which case it also closes the connection. Rejected credentials are not
     /// resent.
-    pub(crate) fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), ClientError> {
+    pub fn add_auth(&self, scheme: &str, auth: &[u8]) -> Result<(), ClientError> {
         let request = Request::Auth {
             scheme: scheme.into(),
             auth: Some(auth),
@@ -323,7 +306,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn add_watch(&self, path: &str, mode: AddWatchMode) -> Result<(), ClientError> {
+    pub fn add_watch(&self, path: &str, mode: AddWatchMode) -> Result<(), ClientError> {
         let path = path.into();
         let mode = Some(mode);
         self.read(&Request::AddWatch { path, mode }).map(|_| ())
@@ -335,7 +318,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn remove_watches(&self, path: &str, kind: WatcherType, local: bool) -> Result<bool, ClientError> {
+    pub fn remove_watches(&self, path: &str, kind: WatcherType, local: bool) -> Result<bool, ClientError> {
         let request = Request::RemoveWatches {
             path: path.into(),
             kind: Some(kind),
@@ -355,7 +338,7 @@ impl Client {
     ///
     /// # Errors
     /// If the server rejects the request, or there is no connection.
-    pub(crate) fn reconfig(
+    pub fn reconfig(
         &self,
         joining: Option<&str>,
         leaving: Option<&str>,
@@ -399,7 +382,7 @@ fn refusal(code: i32) -> ClientError {
 }
 
 /// Returns the path of a node's child.
-pub(crate) fn child_path(parent: &str, name: &str) -> String {
+pub fn child_path(parent: &str, name: &str) -> String {
     let parent = if parent == "/" { "" } else { parent };
     format!("{parent}/{name}")
 }

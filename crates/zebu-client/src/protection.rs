@@ -4,7 +4,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use zebu_sasl::{ClientExchange, ClientLogin, SaslError};
-use zebu_server::config::Kerberos;
 use zebu_tls::TlsContext;
 
 /// Default service name in a server's Kerberos principal, which has the form `service/host`.
@@ -12,27 +11,31 @@ const SERVICE: &str = "zookeeper";
 
 /// TLS and SASL settings for the connections to all servers.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Protection {
+pub struct Protection {
     /// Keys and trusted certificates; `None` for plaintext connections.
-    pub(crate) tls: Option<Arc<TlsContext>>,
+    pub tls: Option<Arc<TlsContext>>,
     /// Credentials for SASL.
-    pub(crate) login: Option<Login>,
+    pub login: Option<Login>,
 }
 
 /// SASL credentials and the servers' Kerberos principals.
 #[derive(Clone, Debug)]
-pub(crate) struct Login {
-    pub(crate) user: ClientLogin,
-    pub(crate) servers: ServerPrincipals,
+pub struct Login {
+    /// The credentials.
+    pub user: ClientLogin,
+    /// How to name a server to the KDC.
+    pub servers: ServerPrincipals,
+    /// Looks up a host's canonical name. Called only if the KDC has no ticket for the name that the user wrote.
+    pub canonical_host: fn(&str) -> Option<String>,
 }
 
 impl Login {
     /// Begins an exchange with the server on `host`. If the KDC has no ticket for this name, tries the host's other
     /// names. Java's client asks DNS first, although DNS deserves less trust than the name that the user wrote.
-    pub(super) fn exchange(&self, host: &str) -> Result<ClientExchange, SaslError> {
+    pub(crate) fn exchange(&self, host: &str) -> Result<ClientExchange, SaslError> {
         let exchange = |host: &str| self.user.exchange(&self.servers.of(host));
         exchange(host).or_else(|error| {
-            let others = self.servers.other_names(host, Kerberos::canonical_host);
+            let others = self.servers.other_names(host, self.canonical_host);
             others.iter().find_map(|name| exchange(name).ok()).ok_or(error)
         })
     }
@@ -42,17 +45,17 @@ impl Login {
 ///
 /// Source: `SaslServerPrincipal.getServerPrincipal`.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ServerPrincipals {
+pub struct ServerPrincipals {
     /// Principal that all servers share. `None` if each server has its own principal, which contains its host name.
-    pub(crate) common: Option<String>,
-    /// Service name; [`SERVICE`] by default.
-    pub(crate) service: Option<String>,
+    pub common: Option<String>,
+    /// Service name; `zookeeper` by default.
+    pub service: Option<String>,
     /// The servers' Kerberos realm. Defaults to the realm that `krb5.conf` assigns to the server's host or, failing
     /// that, the user's realm.
-    pub(crate) realm: Option<String>,
+    pub realm: Option<String>,
     /// Whether DNS must not replace an alias (`zookeeper.sasl.client.canonicalize.hostname=false`). As in Java,
     /// addresses and short names are completed anyway.
-    pub(crate) keeps_aliases: bool,
+    pub keeps_aliases: bool,
 }
 
 impl ServerPrincipals {

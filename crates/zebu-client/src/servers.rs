@@ -8,19 +8,19 @@ use thiserror::Error;
 use zebu_proto::path;
 
 /// Default port, for servers given without one.
-pub(crate) const DEFAULT_PORT: u16 = 2181;
+const DEFAULT_PORT: u16 = 2181;
 
 /// A server's host and port, as given by the user. The host name is resolved on every connection attempt, in case the
 /// server's address has changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Server {
+pub struct Server {
     host: String,
     port: u16,
 }
 
 impl Server {
     /// Creates a server from a host name or IP address. IPv6 addresses must not have brackets.
-    pub(crate) fn new(host: &str, port: u16) -> Self {
+    pub fn new(host: &str, port: u16) -> Self {
         Self {
             host: host.to_owned(),
             port,
@@ -28,12 +28,12 @@ impl Server {
     }
 
     /// Returns the host name or IP address. IPv6 addresses have no brackets.
-    pub(crate) fn host(&self) -> &str {
+    pub fn host(&self) -> &str {
         &self.host
     }
 
     /// Returns the server's port.
-    pub(crate) const fn port(&self) -> u16 {
+    pub const fn port(&self) -> u16 {
         self.port
     }
 
@@ -41,7 +41,7 @@ impl Server {
     ///
     /// # Errors
     /// If the name cannot be resolved.
-    pub(crate) fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
+    pub fn addresses(&self) -> io::Result<Vec<SocketAddr>> {
         let addresses: Vec<_> = (self.host.as_str(), self.port).to_socket_addrs()?.collect();
         if addresses.is_empty() {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
@@ -62,18 +62,18 @@ impl fmt::Display for Server {
 
 /// A parsed connect string: the servers, and the chroot that all paths are relative to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Servers {
+pub struct Servers {
     /// The servers. There is at least one.
-    pub(crate) servers: Vec<Server>,
+    pub servers: Vec<Server>,
     /// The chroot path, such as `/app`. It is always a valid node path, except that the root is stored as an empty
     /// string rather than `/`.
-    pub(crate) chroot: String,
+    pub chroot: String,
 }
 
 /// Why a connect string is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
-pub(crate) enum ServersError {
+pub enum ServersError {
     /// The string contains no server.
     #[error("{0:?} names no server; write HOST:PORT,HOST:PORT/CHROOT")]
     Empty(String),
@@ -94,7 +94,7 @@ impl Servers {
     ///
     /// # Errors
     /// If the string contains no server, or any part of it is invalid.
-    pub(crate) fn parse(text: &str) -> Result<Self, ServersError> {
+    pub fn parse(text: &str) -> Result<Self, ServersError> {
         let (hosts, chroot) = match text.find('/') {
             Some(at) => text.split_at(at),
             None => (text, ""),

@@ -4,8 +4,8 @@ use zebu_proto::client::{ReplyHeader, Request};
 use zebu_proto::jute::Reader;
 use zebu_sasl::{ClientStep, SaslError};
 
-use super::super::protection::Login;
 use super::{AttemptError, Connection, Loss, Server, Session};
+use crate::protection::Login;
 
 impl Session {
     /// Authenticates the client to the server.

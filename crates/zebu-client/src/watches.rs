@@ -37,9 +37,12 @@ pub(crate) struct Watches {
 ///
 /// Source: `org.apache.zookeeper.Watcher.Event.EventType`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Removed {
+pub enum Removed {
+    /// A watch set by `getData` or `exists`.
     Data,
+    /// A watch set by `getChildren`.
     Child,
+    /// A watch set by `addWatch`.
     Persistent,
 }
 

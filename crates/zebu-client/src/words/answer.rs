@@ -20,10 +20,14 @@ const CONDITION_CHARS: usize = 600;
 
 /// The role of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
+pub enum Mode {
+    /// The server orders the writes of its ensemble.
     Leader,
+    /// The server follows a leader, and votes.
     Follower,
+    /// The server follows a leader without voting.
     Observer,
+    /// The server has no ensemble.
     Standalone,
     /// The server serves only reads, because it has no connection to a quorum.
     ReadOnly,
@@ -31,7 +35,7 @@ pub(crate) enum Mode {
 
 impl Mode {
     /// Returns the mode's name as it appears in a `srvr` response.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Leader => "leader",
             Self::Follower => "follower",
@@ -41,7 +45,8 @@ impl Mode {
         }
     }
 
-    fn by_name(name: &str) -> Option<Self> {
+    /// Returns the mode that has this [name](Self::name).
+    pub fn by_name(name: &str) -> Option<Self> {
         let all = [
             Self::Leader,
             Self::Follower,
@@ -55,29 +60,35 @@ impl Mode {
 
 /// Fields parsed from a `srvr` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Served {
+pub struct Served {
     /// Server implementation and version, for example `zebu 0.1.0` or `Java 3.9.5`.
-    pub(crate) version: String,
-    pub(crate) mode: Mode,
-    pub(crate) zxid: Zxid,
-    pub(crate) connections: u64,
-    pub(crate) outstanding: u64,
+    pub version: String,
+    /// The server's role.
+    pub mode: Mode,
+    /// The last transaction that the server has applied.
+    pub zxid: Zxid,
+    /// Number of client connections, including the one that asked.
+    pub connections: u64,
+    /// Number of requests that have no reply yet.
+    pub outstanding: u64,
     /// Number of nodes in the server's tree.
-    pub(crate) nodes: Option<u64>,
-    pub(crate) conditions: Vec<Condition>,
+    pub nodes: Option<u64>,
+    /// What the server reports as wrong. Always empty for a Java server.
+    pub conditions: Vec<Condition>,
 }
 
 /// Something that a zebu server reports as wrong with itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Condition {
-    pub(crate) level: Level,
+pub struct Condition {
+    /// How serious the condition is.
+    pub level: Level,
     /// What is wrong, and what to do.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 /// How serious a [`Condition`] is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Level {
+pub enum Level {
     /// Clients should use another server.
     NotReady,
     /// The server is of use to clients, but not healthy.
@@ -87,7 +98,7 @@ pub(crate) enum Level {
 }
 
 /// Parses the lines that a zebu server appends to its response to `srvr` while something is wrong.
-pub(crate) fn conditions(text: &str) -> Vec<Condition> {
+pub fn conditions(text: &str) -> Vec<Condition> {
     let read = |line: &str| {
         let (key, text) = line.split_once(": ")?;
         let level = match key {
@@ -104,15 +115,16 @@ pub(crate) fn conditions(text: &str) -> Vec<Condition> {
 
 /// A zxid, displayed in the format that the servers use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Zxid(pub(crate) u64);
+pub struct Zxid(pub u64);
 
 impl Zxid {
-    pub(crate) const fn epoch(self) -> u64 {
+    /// Returns the epoch of the leader that made the transaction.
+    pub const fn epoch(self) -> u64 {
         self.0 >> 32
     }
 
     /// Returns the transaction's counter within its epoch. 0 means that the epoch has no transactions yet.
-    pub(crate) const fn counter(self) -> u64 {
+    pub const fn counter(self) -> u64 {
         self.0 & 0xffff_ffff
     }
 }
@@ -125,7 +137,7 @@ impl fmt::Display for Zxid {
 
 /// Why a server gave no usable response.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// The connection failed, or no response arrived in time.
     Silent(String),
     /// The server responds, but is not currently serving clients.
@@ -137,7 +149,7 @@ pub(crate) enum Refusal {
 }
 
 /// Returns the response unchanged, or an error if it says that the server refuses the command.
-fn accepted(text: &str) -> Result<&str, Refusal> {
+pub fn accepted(text: &str) -> Result<&str, Refusal> {
     if text.contains("not currently serving requests") {
         return Err(Refusal::NotServing);
     }
@@ -148,7 +160,7 @@ fn accepted(text: &str) -> Result<&str, Refusal> {
 }
 
 /// Returns whether a response says that the server is not serving clients, or does not allow the command.
-pub(crate) fn is_refusal(text: &str) -> bool {
+pub fn is_refusal(text: &str) -> bool {
     accepted(text).is_err()
 }
 
@@ -156,28 +168,31 @@ pub(crate) fn is_refusal(text: &str) -> bool {
 ///
 /// # Errors
 /// If the server refuses the command, or the response is invalid.
-pub(crate) fn srvr(text: &str) -> Result<Served, Refusal> {
+pub fn srvr(text: &str) -> Result<Served, Refusal> {
     let text = accepted(text)?;
-    let value = |key: &str| {
-        let mut lines = text.lines();
-        lines.find_map(|line| line.strip_prefix(key)?.strip_prefix(": "))
-    };
+    let value = |key| field(text, key);
     let read = || {
         Some(Served {
             version: product(value("Zookeeper version")?),
-            mode: Mode::by_name(value("Mode")?.trim())?,
-            zxid: Zxid(u64::from_str_radix(value("Zxid")?.trim().strip_prefix("0x")?, 16).ok()?),
-            connections: value("Connections")?.trim().parse().ok()?,
-            outstanding: value("Outstanding")?.trim().parse().ok()?,
-            nodes: value("Node count").and_then(|count| count.trim().parse().ok()),
+            mode: Mode::by_name(value("Mode")?)?,
+            zxid: Zxid(u64::from_str_radix(value("Zxid")?.strip_prefix("0x")?, 16).ok()?),
+            connections: value("Connections")?.parse().ok()?,
+            outstanding: value("Outstanding")?.parse().ok()?,
+            nodes: value("Node count").and_then(|count| count.parse().ok()),
             conditions: conditions(text),
         })
     };
     read().ok_or_else(|| Refusal::Nonsense(clean(text)))
 }
 
+/// Returns the value of the first line `key: value` in a `srvr` response, without surrounding white space.
+pub fn field<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    let mut lines = text.lines();
+    lines.find_map(|line| Some(line.strip_prefix(key)?.strip_prefix(": ")?.trim()))
+}
+
 /// Extracts the server implementation and version from the version line of a `srvr` response.
-fn product(version: &str) -> String {
+pub fn product(version: &str) -> String {
     let number = version.split(',').next().unwrap_or_default();
     match number.split_once("-zebu-") {
         Some((_, own)) => format!("zebu {}", clean(own)),
@@ -187,32 +202,32 @@ fn product(version: &str) -> String {
 
 /// Fields parsed from an `mntr` response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Monitored {
+pub struct Monitored {
     /// Number of voting followers that are in sync with the leader. Only leaders report this.
-    pub(crate) synced_voters: Option<u64>,
+    pub synced_voters: Option<u64>,
     /// Number of synchronized observers that are connected directly to the leader.
-    pub(crate) synced_observers: Option<u64>,
+    pub synced_observers: Option<u64>,
     /// How many times since startup this server's tree digest (checksum) has differed from the leader's.
-    pub(crate) digest_mismatches: Option<u64>,
+    pub digest_mismatches: Option<u64>,
     /// Approximate size of the server's tree, in bytes.
-    pub(crate) data_bytes: Option<u64>,
+    pub data_bytes: Option<u64>,
     /// Number of open files.
-    pub(crate) open_files: Option<u64>,
+    pub open_files: Option<u64>,
     /// Maximum number of open files.
-    pub(crate) open_files_max: Option<u64>,
+    pub open_files_max: Option<u64>,
     /// How far the server's clock is ahead of this machine's, in milliseconds. Only zebu reports its time.
-    pub(crate) clock_ahead_ms: Option<i64>,
+    pub clock_ahead_ms: Option<i64>,
     /// The last applied transaction, and the digest of the tree after it. Only zebu reports these.
-    pub(crate) tree: Option<(Zxid, i64)>,
+    pub tree: Option<(Zxid, i64)>,
     /// Whether the server lacks disk space. Early versions of zebu report this only here.
-    pub(crate) is_disk_full: bool,
+    pub is_disk_full: bool,
 }
 
 /// Parses the response to `mntr`.
 ///
 /// # Errors
 /// Same as [`srvr`].
-pub(crate) fn mntr(text: &str) -> Result<Monitored, Refusal> {
+pub fn mntr(text: &str) -> Result<Monitored, Refusal> {
     let text = accepted(text)?;
     if !text.contains("zk_version") {
         return Err(Refusal::Nonsense(clean(text)));
@@ -249,20 +264,20 @@ fn ahead_of_this_machine(clock_ms: u64) -> Option<i64> {
 
 /// Fields parsed from a `conf` response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Configured {
+pub struct Configured {
     /// The server's id, from the `serverId` line.
-    pub(crate) sid: Option<i64>,
+    pub sid: Option<i64>,
     /// The ensemble's membership list. Empty for a standalone server.
-    pub(crate) list: QuorumConfig,
+    pub list: QuorumConfig,
     /// Setting names and values, taken from the response lines that precede the ensemble's membership list.
-    pub(crate) settings: BTreeMap<String, String>,
+    pub settings: BTreeMap<String, String>,
 }
 
 /// Parses the response to `conf`.
 ///
 /// # Errors
 /// Same as [`srvr`].
-pub(crate) fn conf(text: &str) -> Result<Configured, Refusal> {
+pub fn conf(text: &str) -> Result<Configured, Refusal> {
     let text = accepted(text)?;
     let sid = text.lines().find_map(|line| line.strip_prefix("serverId="));
     let sid = sid.ok_or_else(|| Refusal::Nonsense(clean(text)))?;
@@ -285,13 +300,13 @@ pub(crate) fn conf(text: &str) -> Result<Configured, Refusal> {
 }
 
 /// The digest (checksum) of the server's tree after each recent transaction, keyed by zxid.
-pub(crate) type Digests = BTreeMap<u64, i64>;
+pub type Digests = BTreeMap<u64, i64>;
 
 /// Parses the response to `hash`.
 ///
 /// # Errors
 /// Same as [`srvr`].
-pub(crate) fn hash(text: &str) -> Result<Digests, Refusal> {
+pub fn hash(text: &str) -> Result<Digests, Refusal> {
     let text = accepted(text)?;
     let read = |line: &str| {
         let (zxid, digest) = line.split_once(": ")?;
@@ -304,7 +319,7 @@ pub(crate) fn hash(text: &str) -> Result<Digests, Refusal> {
 }
 
 /// Truncates text from a server, and replaces control characters so that it cannot inject terminal escape sequences.
-pub(crate) fn clean(text: &str) -> String {
+pub fn clean(text: &str) -> String {
     clean_up_to(text, SHOWN_CHARS)
 }
 

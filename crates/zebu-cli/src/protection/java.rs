@@ -71,7 +71,7 @@ impl JavaProperties {
         Ok(())
     }
 
-    pub(super) fn add(&mut self, name: &str, value: &str, place: Place) {
+    pub(crate) fn add(&mut self, name: &str, value: &str, place: Place) {
         let value = value.trim().to_owned();
         self.0.insert(name.to_owned(), (value, place));
     }

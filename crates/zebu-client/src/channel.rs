@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use zebu_tls::{Records, TlsContext, TlsError};
 
-use super::servers::Server;
+use crate::servers::Server;
 
 /// Maximum number of encrypted bytes per read from the socket. A TLS record has at most 16 KiB of data.
 const WIRE_BYTES: usize = 32 << 10;

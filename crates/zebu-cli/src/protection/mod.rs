@@ -1,17 +1,19 @@
 //! TLS and SASL options, shared by all commands that connect to a server.
 
+mod java;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
 use thiserror::Error;
+use zebu_client::{Login, Protection, ServerPrincipals};
 use zebu_proto::{Secret, text};
 use zebu_sasl::{ClientLogin, JaasFile, KerberosSettings, LoginError, Service};
-use zebu_server::config::{ConfigError, SystemProperties};
+use zebu_server::config::{ConfigError, Kerberos, SystemProperties};
 use zebu_tls::{Mismatch, Password, Problem, StoreFile, TlsContext, TlsError, TlsSettings, Use};
 
-use super::client::{Login, Protection, ServerPrincipals};
-use super::java::JavaProperties;
+pub(crate) use self::java::JavaProperties;
 
 /// Default section of the JAAS file.
 const SECTION: &str = "Client";
@@ -56,10 +58,10 @@ pub(crate) struct ProtectionOptions {
     server_principal: Option<String>,
     /// Read Java client settings from this file, like zkCli.sh -client-configuration.
     #[arg(long, value_name = "FILE")]
-    pub(super) client_configuration: Option<PathBuf>,
+    pub(crate) client_configuration: Option<PathBuf>,
     /// Use the settings of a Java client in CLIENT_JVMFLAGS and JVMFLAGS, as zkCli.sh does.
     #[arg(long)]
-    pub(super) java_flags: bool,
+    pub(crate) java_flags: bool,
 }
 
 /// The reason why TLS or SASL cannot be used with the given options.
@@ -154,7 +156,7 @@ impl ProtectionOptions {
     }
 
     /// Returns whether the options specify a user to authenticate as, either directly or through a JAAS file.
-    pub(super) const fn names_a_user(&self) -> bool {
+    pub(crate) const fn names_a_user(&self) -> bool {
         self.user.is_some() || self.jaas.is_some()
     }
 
@@ -202,6 +204,7 @@ impl ProtectionOptions {
         let principal = self.server_principal.clone();
         Ok(Some(Login {
             user,
+            canonical_host: Kerberos::canonical_host,
             servers: ServerPrincipals {
                 common: principal.or_else(|| text("zookeeper.server.principal")),
                 service: text("zookeeper.sasl.client.username"),

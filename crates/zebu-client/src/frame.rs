@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::error::Loss;
+use crate::error::Loss;
 
 /// Maximum number of bytes per read from the socket.
 const CHUNK_BYTES: usize = 64 * 1024;

@@ -8,7 +8,6 @@
 mod login;
 
 use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
 use std::io::ErrorKind;
 use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -22,12 +21,12 @@ use zebu_proto::jute::{Reader, begin_frame, end_frame};
 use zebu_proto::session::{PASSWORD_BYTES, Password};
 use zebu_proto::{ErrorCode, SessionId, Xid, Zxid};
 
-use super::channel::{Channel, Sender};
-use super::error::{ClientError, Loss};
-use super::frame::FrameReader;
-use super::protection::Protection;
-use super::servers::Server;
-use super::watches::{Removed, WatchKind, Watches};
+use crate::channel::{Channel, Sender};
+use crate::error::{ClientError, Loss};
+use crate::frame::FrameReader;
+use crate::protection::Protection;
+use crate::servers::Server;
+use crate::watches::{Removed, WatchKind, Watches};
 
 /// Xid for authentication packets. All ZooKeeper clients use this value.
 const XID_AUTH: Xid = Xid(-4);
@@ -49,22 +48,22 @@ const JOIN_WAIT: Duration = Duration::from_millis(500);
 
 /// Client settings.
 #[derive(Clone, Debug)]
-pub(crate) struct ClientConfig {
+pub struct ClientConfig {
     /// The servers to connect to. The client tries them in turn, starting with a random one.
-    pub(crate) servers: Vec<Server>,
+    pub servers: Vec<Server>,
     /// Requested session timeout.
-    pub(crate) timeout: Duration,
+    pub timeout: Duration,
     /// Whether to accept a server that has no quorum and serves only reads.
-    pub(crate) read_only: bool,
+    pub read_only: bool,
     /// Maximum frame size in both directions, in bytes.
-    pub(crate) frame_bytes_max: usize,
+    pub frame_bytes_max: usize,
     /// TLS and SASL settings.
-    pub(crate) protection: Protection,
+    pub protection: Protection,
 }
 
 /// An event that the client reports to the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub enum Event {
     /// The session has changed to this state.
     State(SessionState),
     /// A watch was triggered.
@@ -82,7 +81,7 @@ pub(crate) enum Event {
 
 /// The state of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SessionState {
+pub enum SessionState {
     /// There is no connection. The client keeps trying to connect.
     Connecting,
     /// The server accepts reads and writes.
@@ -95,7 +94,7 @@ pub(crate) enum SessionState {
 
 /// Why a session ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum End {
+pub enum End {
     /// The client closed the session.
     Closed,
     /// The server has removed the session, or no server was reachable for longer than the session timeout.
@@ -106,7 +105,7 @@ pub(crate) enum End {
 
 impl End {
     /// Returns the error that requests fail with once the session has ended.
-    pub(crate) const fn error(self) -> ClientError {
+    pub const fn error(self) -> ClientError {
         match self {
             Self::Closed => ClientError::Closed,
             Self::Expired => ClientError::SessionExpired,
@@ -123,7 +122,7 @@ pub(crate) struct Reply {
 }
 
 /// A handle used to wait for a request's reply.
-pub(crate) struct Ticket {
+pub struct Ticket {
     reply: Receiver<Result<Reply, ClientError>>,
 }
 
@@ -178,7 +177,7 @@ struct State {
 }
 
 /// A session. It is shared by the thread that keeps it alive and the threads that send requests.
-pub(super) struct Session {
+pub(crate) struct Session {
     config: ClientConfig,
     on_event: Box<dyn Fn(Event) + Send + Sync>,
     writer: Mutex<Option<Sender>>,
@@ -206,7 +205,7 @@ impl From<Loss> for AttemptError {
 }
 
 impl Session {
-    pub(super) fn new(config: ClientConfig, on_event: Box<dyn Fn(Event) + Send + Sync>) -> Self {
+    pub(crate) fn new(config: ClientConfig, on_event: Box<dyn Fn(Event) + Send + Sync>) -> Self {
         let state = State {
             phase: SessionState::Connecting,
             session: SessionId::NONE,
@@ -233,16 +232,16 @@ impl Session {
         }
     }
 
-    pub(super) fn phase(&self) -> SessionState {
+    pub(crate) fn phase(&self) -> SessionState {
         self.state.lock().phase
     }
 
-    pub(super) fn session_id(&self) -> SessionId {
+    pub(crate) fn session_id(&self) -> SessionId {
         self.state.lock().session
     }
 
     /// Returns the session timeout granted by the server or, before the first connection, the requested one.
-    pub(super) fn timeout(&self) -> Duration {
+    pub(crate) fn timeout(&self) -> Duration {
         self.state.lock().timeout
     }
 
@@ -250,7 +249,7 @@ impl Session {
     ///
     /// # Errors
     /// If the client has tried all servers without success, or the session has ended.
-    pub(super) fn wait_connected(&self) -> Result<(), ClientError> {
+    pub(crate) fn wait_connected(&self) -> Result<(), ClientError> {
         let mut state = self.state.lock();
         let rounds = state.failed_rounds;
         loop {
@@ -273,7 +272,7 @@ impl Session {
     /// # Errors
     /// The same errors as [`Session::wait_connected`], plus an error if the request is too large. In either case,
     /// nothing was sent.
-    pub(super) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
+    pub(crate) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
         loop {
             self.wait_connected()?;
             let writer = self.writer.lock();
@@ -319,7 +318,7 @@ impl Session {
     }
 
     /// Stores credentials that the server has accepted. The client sends them again on every later connection.
-    pub(super) fn remember_auth(&self, scheme: &str, auth: &[u8]) {
+    pub(crate) fn remember_auth(&self, scheme: &str, auth: &[u8]) {
         let entry = (scheme.to_owned(), auth.to_vec());
         let mut state = self.state.lock();
         if !state.auths.contains(&entry) {
@@ -329,7 +328,7 @@ impl Session {
 
     /// Stops tracking watches that no longer exist on the server, and emits a removal event for each. Returns whether
     /// any watches were removed.
-    pub(super) fn forget_watches(&self, kind: WatcherType, path: &str) -> bool {
+    pub(crate) fn forget_watches(&self, kind: WatcherType, path: &str) -> bool {
         let removed = self.state.lock().watches.remove(kind, path);
         for kind in &removed {
             (self.on_event)(Event::Removed(*kind, path.to_owned()));
@@ -338,7 +337,7 @@ impl Session {
     }
 
     /// Ends the session and closes its connection. Waits up to [`JOIN_WAIT`] for the session's thread.
-    pub(super) fn end(&self, end: End) {
+    pub(crate) fn end(&self, end: End) {
         let mut state = self.state.lock();
         let has_ended = state.end(end);
         self.changed.notify_all();
@@ -352,8 +351,8 @@ impl Session {
     }
 
     /// The main loop of the session's thread. Returns when the session has ended.
-    pub(super) fn run(&self) {
-        let mut next_server = random_below(self.config.servers.len());
+    pub(crate) fn run(&self) {
+        let mut next_server = fastrand::usize(..self.config.servers.len().max(1));
         let mut last_received = Instant::now();
         let mut pause = PAUSE_MIN;
         while !matches!(self.phase(), SessionState::Ended(_)) {
@@ -772,11 +771,4 @@ const fn is_pause(kind: ErrorKind) -> bool {
         kind,
         ErrorKind::WouldBlock | ErrorKind::TimedOut | ErrorKind::Interrupted
     )
-}
-
-/// Returns a random number below `end`. The randomness comes from the standard library's hash map seed, which is good
-/// enough for this purpose.
-fn random_below(end: usize) -> usize {
-    let random = RandomState::new().hash_one(0);
-    usize::try_from(random % u64::try_from(end.max(1)).unwrap_or(1)).unwrap_or(0)
 }

@@ -10,8 +10,7 @@ use zebu_proto::{ErrorCode, Xid};
 
 /// Why a request failed.
 #[derive(Clone, Debug, Error)]
-#[non_exhaustive]
-pub(crate) enum ClientError {
+pub enum ClientError {
     /// The server rejected the request and changed nothing. The meaning of the error code depends on the request.
     #[error("the server answered {0}")]
     Refused(ErrorCode),
@@ -56,7 +55,7 @@ pub(crate) enum ClientError {
 
 impl ClientError {
     /// Returns the server's error code, if it sent one that the client knows.
-    pub(crate) const fn code(&self) -> Option<ErrorCode> {
+    pub const fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(code) => Some(*code),
             Self::UnknownCode(_)
@@ -75,8 +74,7 @@ impl ClientError {
 
 /// Why there is no connection.
 #[derive(Clone, Debug, Error)]
-#[non_exhaustive]
-pub(crate) enum Loss {
+pub enum Loss {
     /// None of the server's addresses accepted a connection, or the socket failed.
     #[error("{server}: {source}")]
     Io {
@@ -142,7 +140,7 @@ impl Loss {
     }
 
     /// Returns whether the same request may succeed on another connection.
-    pub(crate) const fn may_pass(&self) -> bool {
+    pub const fn may_pass(&self) -> bool {
         matches!(self, Self::Io { .. } | Self::Closed | Self::Silent(_))
     }
 }

@@ -12,6 +12,7 @@ use zebu_proto::session::password;
 use zebu_proto::{Xid, Zxid};
 
 use super::*;
+use crate::{Loss, Protection, Servers};
 
 const FRAME_BYTES_MAX: usize = 4096;
 const SESSION: SessionId = SessionId(0x0100_0000_0000_0007);
@@ -227,14 +228,9 @@ fn invalid_answers_end_the_connection_or_fail_the_request() {
 
 /// Returns pseudorandom bytes that depend only on the seed.
 fn random_bytes(seed: u64, len: usize) -> Vec<u8> {
-    let mut state = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()[0]
-    };
-    (0..len).map(|_| next()).collect()
+    let mut bytes = vec![0; len];
+    fastrand::Rng::with_seed(seed).fill(&mut bytes);
+    bytes
 }
 
 #[test]

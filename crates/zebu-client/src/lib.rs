@@ -1,0 +1,25 @@
+//! The ZooKeeper client behind zebu's commands. It is internal and may change: applications use `zookeeper-client`.
+//!
+//! A [`Client`] is a blocking client with one session, on which any thread can send requests. It handles the protocol,
+//! the session and its watches. [`words`] sends four-letter words, which need no session, and parses the responses.
+//!
+//! The crate does not know about commands, output formats or the server's code, and it does not apply chroots: every
+//! path is a full path on the server. Start reading at [`Client`]. The `session` module contains the background thread
+//! that keeps the session alive.
+
+mod channel;
+mod client;
+mod error;
+mod frame;
+mod protection;
+mod servers;
+mod session;
+mod watches;
+pub mod words;
+
+pub use client::{Client, child_path};
+pub use error::{ClientError, Loss};
+pub use protection::{Login, Protection, ServerPrincipals};
+pub use servers::{Server, Servers, ServersError};
+pub use session::{ClientConfig, End, Event, SessionState, Ticket};
+pub use watches::Removed;
