@@ -46,7 +46,7 @@ pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};
 pub use layout::{Compression, LogFile, SnapshotFile};
-pub use log::{LogIterator, LogRecord, LogRolls, LogWriter};
+pub use log::{LogIterator, LogRecord, LogRolls, LogWriter, records};
 pub use log_part::{LogPart, LogPartReader};
 pub use options::StoreOptions;
 pub use purge::Purged;

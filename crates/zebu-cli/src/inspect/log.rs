@@ -13,9 +13,9 @@ use jiff::tz::TimeZone;
 use zebu_proto::jute::DecodeError;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnRecord};
 use zebu_proto::{AclList, Value, Zxid};
+use zebu_store::records::{Record, Records, RecordsError};
 use zebu_store::{LogFile, LogIterator, LogProblem, RealDisk, StoreError};
 
-use super::records::{Record, Records, RecordsError};
 use super::{InspectError, RECORD_BYTES_MAX, one_line};
 use crate::date::{self, date};
 
@@ -31,12 +31,14 @@ pub(super) fn print(path: &Path, zone: &TimeZone, out: &mut dyn Write) -> Result
     writeln!(out, "{FIRST_LINE}")?;
     let mut first = None;
     let mut count = 0_u64;
-    let printed = Records::open(path).map_err(InspectError::from).and_then(|records| {
-        print_records(records, zone, out, |record| {
-            first = first.or_else(|| record.zxid());
-            count += 1;
-        })
-    });
+    let printed = Records::open(path, RECORD_BYTES_MAX)
+        .map_err(InspectError::from)
+        .and_then(|records| {
+            print_records(records, zone, out, |record| {
+                first = first.or_else(|| record.zxid());
+                count += 1;
+            })
+        });
     let is_whole = match printed {
         Ok(()) => true,
         // An incomplete record is not necessarily an error, because a server may still be writing it. Let `check` below

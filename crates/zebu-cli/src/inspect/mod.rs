@@ -2,7 +2,6 @@
 
 mod java;
 mod log;
-mod records;
 mod snapshot;
 #[cfg(test)]
 mod testing;
@@ -10,17 +9,17 @@ mod tree_sizes;
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufWriter, Read as _, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
 use jiff::tz::TimeZone;
 use zebu_proto::Zxid;
+use zebu_store::records::{Records, RecordsError};
 use zebu_store::{Compression, LogDamage, LogFile, RealDisk, SnapshotFile, SnapshotProblem, StoreError};
 
 use crate::exit_codes;
-use records::{MAGIC as LOG_MAGIC, RecordsError, read_up_to};
 pub(crate) use snapshot::is_undamaged;
 
 /// Maximum length of a transaction or node, in bytes. Actual memory use is bounded by the file size.
@@ -135,11 +134,11 @@ impl FileKind {
             path: path.to_owned(),
             source,
         };
-        let mut file = File::open(path).map_err(at)?;
-        let mut start = [0; 8];
-        let len = read_up_to(&mut file, &mut start).map_err(at)?;
-        let compression = match &start[..len] {
-            start if start.starts_with(LOG_MAGIC) => return Ok(Self::Log),
+        let file = File::open(path).map_err(at)?;
+        let mut start = Vec::new();
+        (&file).take(8).read_to_end(&mut start).map_err(at)?;
+        let compression = match &start[..] {
+            start if start.starts_with(Records::MAGIC) => return Ok(Self::Log),
             start if start.starts_with(b"ZKSN") => Compression::None,
             start if start.starts_with(b"\x1f\x8b") => Compression::Gz,
             start if start.starts_with(b"\x82SNAPPY\0") => Compression::Snappy,

@@ -13,6 +13,7 @@ mod header;
 mod iterator;
 mod mark;
 mod newest;
+pub mod records;
 mod repair;
 mod rolls;
 mod writer;

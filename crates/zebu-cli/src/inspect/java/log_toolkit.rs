@@ -12,12 +12,12 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use jiff::tz::TimeZone;
 use zebu_proto::Zxid;
+use zebu_store::records::{Record, Records, RecordsError};
 
 use super::INVALID_INVOCATION;
 use super::new_file::{NewFile, with_ending};
-use crate::inspect::InspectError;
 use crate::inspect::log::{self, FIRST_LINE};
-use crate::inspect::records::{Record, Records, RecordsError};
+use crate::inspect::{InspectError, RECORD_BYTES_MAX};
 
 /// Print the transactions in a log file, or write a copy of it. The file itself is never changed.
 #[derive(Args)]
@@ -74,7 +74,7 @@ impl LogToolkit {
     }
 
     fn dump(&self, out: &mut dyn Write) -> Result<(), InspectError> {
-        let records = Records::open(&self.path)?;
+        let records = Records::open(&self.path, RECORD_BYTES_MAX)?;
         writeln!(out, "{FIRST_LINE}")?;
         let mut count = 0_u64;
         log::print_records(records, &TimeZone::system(), out, |_| count += 1)?;
@@ -88,7 +88,7 @@ impl LogToolkit {
             let error = io::Error::new(io::ErrorKind::AlreadyExists, "Recovery file already exists");
             return Err(at(&fixed)(error));
         }
-        let mut records = Records::open(&self.path)?;
+        let mut records = Records::open(&self.path, RECORD_BYTES_MAX)?;
         let mut copy = Copy::begin(&self.path, ".fixed", &records)?;
         writeln!(out, "{FIRST_LINE}")?;
         match self.copy_all(&mut records, &mut copy, input, out) {
@@ -159,7 +159,7 @@ impl LogToolkit {
 
     /// Copies the transactions up to `last`.
     fn chop(&self, last: Zxid, out: &mut dyn Write) -> Result<u8, InspectError> {
-        let mut records = Records::open(&self.path)?;
+        let mut records = Records::open(&self.path, RECORD_BYTES_MAX)?;
         let mut copy = Copy::begin(&self.path, &format!(".chopped{}", last.0), &records)?;
         writeln!(out, "{FIRST_LINE}")?;
         let mut count = 0_u64;

@@ -1,9 +1,9 @@
 //! Reads the records of a single log file, including those with a wrong checksum.
 //!
-//! `zebu_store::LogIterator` stops at the first damaged record, because a server must not skip any. The tools that use
+//! [`crate::LogIterator`] stops at the first damaged record, because a server must not skip any. The tools that use
 //! this module also show the records after it.
 //!
-//! Source: `TxnLogToolkit.dump`. `zebu_store` describes the format.
+//! Source: `TxnLogToolkit.dump`.
 
 use std::fs::File;
 use std::io::{self, BufReader, Read};
@@ -11,22 +11,15 @@ use std::path::{Path, PathBuf};
 
 use zebu_proto::Zxid;
 use zebu_proto::jute::DecodeError;
-use zebu_proto::txn::TxnHeader;
 
-use super::RECORD_BYTES_MAX;
-
-/// Magic bytes at the start of a log file.
-pub(super) const MAGIC: &[u8] = b"ZKLG";
-/// Length of the file header: magic, version and database id.
-const HEADER_BYTES: usize = 16;
-/// Combined length of a record's checksum and length field, in bytes.
-const PREFIX_BYTES: usize = 12;
-/// Last byte of each record.
-const END_MARK: u8 = b'B';
+use super::header::{HEADER_LEN, MAGIC};
+use super::{END_MARK, PREFIX_BYTES, body_zxid};
 
 /// Why no more records can be read.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum RecordsError {
+#[allow(missing_docs, reason = "the messages explain the variants and their fields")]
+#[non_exhaustive]
+pub enum RecordsError {
     #[error("{}: {source}", path.display())]
     Io { path: PathBuf, source: io::Error },
     #[error("Invalid magic number for {}", .0.display())]
@@ -43,29 +36,28 @@ pub(super) enum RecordsError {
 
 /// A record with a correct length and end mark.
 #[derive(Debug)]
-pub(super) struct Record {
+pub struct Record {
     /// Offset in the file.
-    pub(super) offset: u64,
+    pub offset: u64,
     /// The checksum stored in the log file.
-    pub(super) checksum: i64,
-    pub(super) body: Vec<u8>,
+    pub checksum: i64,
+    /// The encoded transaction.
+    pub body: Vec<u8>,
 }
 
 impl Record {
     /// Computes the correct checksum for the record's body.
-    pub(super) fn right_checksum(&self) -> i64 {
+    pub fn right_checksum(&self) -> i64 {
         simd_adler32::adler32(&&*self.body).into()
     }
 
     /// Returns the transaction's zxid, or `None` if the body is too short to contain one.
-    pub(super) fn zxid(&self) -> Option<Zxid> {
-        // In the transaction header, the zxid comes after the session id (8 bytes) and the cxid (4 bytes).
-        let bytes = self.body.get(12..20)?.try_into().ok()?;
-        (self.body.len() >= TxnHeader::BYTES).then_some(Zxid(i64::from_be_bytes(bytes)))
+    pub fn zxid(&self) -> Option<Zxid> {
+        body_zxid(&self.body)
     }
 
     /// Appends the record to `out`, with the given checksum.
-    pub(super) fn encode(&self, checksum: i64, out: &mut Vec<u8>) {
+    pub fn encode(&self, checksum: i64, out: &mut Vec<u8>) {
         out.extend_from_slice(&checksum.to_be_bytes());
         let len = i32::try_from(self.body.len()).expect("the length was read from such a number");
         out.extend_from_slice(&len.to_be_bytes());
@@ -76,38 +68,44 @@ impl Record {
 
 /// The records of a log file, in file order.
 #[derive(Debug)]
-pub(super) struct Records {
+pub struct Records {
     path: PathBuf,
     file: BufReader<File>,
-    header: [u8; HEADER_BYTES],
+    header: [u8; HEADER_LEN],
     offset: u64,
+    record_bytes_max: usize,
 }
 
 impl Records {
-    /// Opens a log file and reads its header.
+    /// Magic bytes at the start of a log file.
+    pub const MAGIC: &[u8] = &MAGIC;
+
+    /// Opens a log file and reads its header. A record longer than `record_bytes_max` will be an error.
     ///
     /// # Errors
     /// If the file cannot be read, or is not a log file.
-    pub(super) fn open(path: &Path) -> Result<Self, RecordsError> {
+    pub fn open(path: &Path, record_bytes_max: usize) -> Result<Self, RecordsError> {
         let at = |source| RecordsError::Io {
             path: path.to_owned(),
             source,
         };
         let mut file = BufReader::new(File::open(path).map_err(at)?);
-        let mut header = [0; HEADER_BYTES];
+        let mut header = [0; HEADER_LEN];
         let read = read_up_to(&mut file, &mut header).map_err(at)?;
-        if read < HEADER_BYTES || !header.starts_with(MAGIC) {
+        if read < HEADER_LEN || !header.starts_with(&MAGIC) {
             return Err(RecordsError::Header(path.to_owned()));
         }
         Ok(Self {
             path: path.to_owned(),
             file,
             header,
-            offset: HEADER_BYTES as u64,
+            offset: HEADER_LEN as u64,
+            record_bytes_max,
         })
     }
 
-    pub(super) const fn header(&self) -> &[u8; HEADER_BYTES] {
+    /// Returns the file's header, as it is stored.
+    pub const fn header(&self) -> &[u8; HEADER_LEN] {
         &self.header
     }
 
@@ -116,7 +114,11 @@ impl Records {
     ///
     /// # Errors
     /// If the file cannot be read, or the next record has an impossible length or no end marker.
-    pub(super) fn next(&mut self) -> Result<Option<Record>, RecordsError> {
+    #[allow(
+        clippy::should_implement_trait,
+        reason = "an error ends the reading, as in `LogIterator`"
+    )]
+    pub fn next(&mut self) -> Result<Option<Record>, RecordsError> {
         let offset = self.offset;
         let mut prefix = [0; PREFIX_BYTES];
         if self.read(&mut prefix)? < PREFIX_BYTES {
@@ -128,7 +130,7 @@ impl Records {
         if len == 0 {
             return Ok(None);
         }
-        let wanted = usize::try_from(len).ok().filter(|len| *len <= RECORD_BYTES_MAX);
+        let wanted = usize::try_from(len).ok().filter(|len| *len <= self.record_bytes_max);
         let wanted = wanted.ok_or(RecordsError::Length { offset, len })?;
         // The length may be corrupt, so allocate memory only for bytes actually read.
         let mut body = Vec::new();
@@ -160,7 +162,7 @@ impl Records {
 }
 
 /// Reads until `buffer` is full or the file ends. Returns the number of bytes read.
-pub(super) fn read_up_to(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
+fn read_up_to(file: &mut impl Read, buffer: &mut [u8]) -> io::Result<usize> {
     let mut filled = 0;
     while filled < buffer.len() {
         match file.read(&mut buffer[filled..]) {
