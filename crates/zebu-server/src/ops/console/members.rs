@@ -15,6 +15,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
+use zebu_client::words::{self, Mode, Refusal, product};
 use zebu_proto::quorum::{HostPort, Member};
 use zebu_proto::{Millis, Sid, Zxid};
 
@@ -241,26 +242,22 @@ async fn send(addresses: &[std::net::SocketAddr]) -> io::Result<String> {
 }
 
 fn parse(answer: &str) -> Known {
-    let value = |key: &str| {
-        let mut lines = answer.lines();
-        lines
-            .find_map(|line| line.strip_prefix(key)?.strip_prefix(": "))
-            .map(str::trim)
-    };
-    if answer.contains("not currently serving requests") {
-        return Ok(Seen {
-            role: "looking",
-            zxid: None,
-            connections: None,
-            version: None,
-            condition: String::new(),
-        });
+    match words::accepted(answer) {
+        Ok(_) => {}
+        Err(Refusal::NotServing) => {
+            return Ok(Seen {
+                role: "looking",
+                zxid: None,
+                connections: None,
+                version: None,
+                condition: String::new(),
+            });
+        }
+        Err(_) => return Err("it does not answer srvr (4lw.commands.whitelist)".to_owned()),
     }
-    if answer.contains("not in the whitelist") {
-        return Err("it does not answer srvr (4lw.commands.whitelist)".to_owned());
-    }
-    let roles = ["leader", "follower", "observer", "standalone", "read-only"];
-    let role = value("Mode").and_then(|mode| roles.into_iter().find(|role| *role == mode));
+    // Unlike `words::srvr`, show a member even if some of its lines are missing.
+    let value = |key| words::field(answer, key);
+    let role = value("Mode").and_then(Mode::by_name).map(Mode::name);
     let severities = [Severity::NotReady, Severity::Problem, Severity::Warning];
     let condition = severities
         .into_iter()
@@ -276,15 +273,6 @@ fn parse(answer: &str) -> Known {
         }),
         None if answer.is_empty() => Err("no answer: its port may require TLS".to_owned()),
         None => Err("not a ZooKeeper server".to_owned()),
-    }
-}
-
-/// Returns the product name and version from a server's version string.
-fn product(version: &str) -> String {
-    let number = version.split(',').next().unwrap_or_default();
-    match number.split_once("-zebu-") {
-        Some((_, own)) => format!("zebu {}", clean(own)),
-        None => format!("Java {}", clean(number.split('-').next().unwrap_or_default())),
     }
 }
 
