@@ -14,7 +14,7 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::path::{Path, PathBuf};
 
 use zebu_server::config::*;
-use zebu_server::{ExitCode, Fatal, Server, StartError, StoreError};
+use zebu_server::{Config, ExitCode, Fatal, Server, StartError, StoreError};
 
 /// The struct has at least these fields.
 macro_rules! fields {
@@ -281,7 +281,7 @@ fn types_keep_their_traits() {
         SettingState, SnapshotCompression, Spans, Storage, SuperDigest, Znodes
     }
     implements! { Error:
-        StartError
+        ConfigError, StartError
     }
     implements! { Ord:
         Level
@@ -309,9 +309,6 @@ fn types_keep_their_traits() {
         Purge, QuorumSasl, QuorumTls, RequestThrottle, Sasl, Server, Sessions, SettingState, SnapshotCompression, Spans,
         StartError, Storage, SuperDigest, SystemProperties, Znodes
     }
-    implements! { thiserror::Error:
-        ConfigError
-    }
     implements! { From<StoreError>: StartError }
     implements! { From<io::Error>: StartError }
     let _: fn(&str) -> SuperDigest = |text| text.into();
@@ -323,7 +320,7 @@ fn functions_keep_their_signatures() {
     let _: fn() = zebu_server::log_threads;
     let _: fn(&Config) -> Result<(), StartError> = zebu_server::check_files;
     let _: fn(&Config, u64) -> u64 = zebu_server::disk_reserve_bytes;
-    let _: fn(zebu_server::Config) -> Result<Server, StartError> = Server::start;
+    let _: fn(Config) -> Result<Server, StartError> = Server::start;
     let _: fn(&Server) -> SocketAddr = Server::client_address;
     let _: fn(&Server) -> Option<SocketAddr> = Server::secure_client_address;
     let _: fn(&Server) = Server::request_stop;
@@ -374,6 +371,7 @@ fn const_functions_stay_const() {
 #[allow(unused_qualifications, reason = "both paths are compared")]
 fn types_of_other_crates_are_the_same_types() {
     let _: fn(tracing::level_filters::LevelFilter) -> LevelFilter = |same| same;
+    let _: fn(zebu_server::config::Config) -> Config = |same| same;
     let _: fn(zebu_proto::Secret) -> Secret = |same| same;
     let _: fn(zebu_proto::Sid) -> Sid = |same| same;
     let _: fn(zebu_proto::quorum::QuorumConfig) -> QuorumConfig = |same| same;
