@@ -275,7 +275,7 @@ async fn server_without_a_line_is_admitted_by_the_name_of_its_address() {
     let check = |presented| own.check_name(Some(presented), Sid(9), peer, std::iter::empty(), &faults);
     let named = certificate(&authority.issue(&dns_lookup::lookup_addr(&peer.ip()).unwrap())).await;
     let stranger = certificate(&authority.issue("elsewhere")).await;
-    crate::testing::until("the name is known", || check(&named).is_ok());
+    until("the name is known", || check(&named).is_ok());
     assert!(
         check(&stranger)
             .unwrap_err()
