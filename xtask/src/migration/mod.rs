@@ -12,8 +12,6 @@
 //! | [`strangers`] | requests that no client library sends |
 //! | [`figures`] | the effect of each step on clients |
 //! | [`agreement`], [`logs`] | the state that all members must share at the end, and the errors allowed in their logs |
-//!
-//! `docs/migration.md` presents the results to users.
 
 mod agreement;
 mod figures;
