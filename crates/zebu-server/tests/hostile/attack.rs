@@ -11,10 +11,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::LocalSet;
+use zebu_testkit::client::Handshake;
 
 use crate::server::{self, Target};
 use crate::witness::Witness;
-use crate::{deaf, garbage, slow, wire};
+use crate::{deaf, garbage, slow};
 
 /// Number of hostile connections in an attack.
 pub(crate) const CONNECTIONS: usize = 10_000;
@@ -63,8 +64,8 @@ impl Attack {
     /// Opens a connection and creates a session.
     pub(crate) async fn connect_with_session(&self) -> io::Result<TcpStream> {
         let mut stream = self.connect().await?;
-        stream.write_all(&wire::connect(60_000)).await?;
-        stream.read_exact(&mut [0; wire::CONNECT_RESPONSE_BYTES]).await?;
+        stream.write_all(&Handshake::new(60_000).frame()).await?;
+        stream.read_exact(&mut [0; Handshake::RESPONSE_BYTES]).await?;
         Ok(stream)
     }
 

@@ -4,9 +4,9 @@ use std::io;
 
 use libtest_mimic::Failed;
 use tokio::io::AsyncWriteExt;
+use zebu_testkit::client::Op;
 
 use crate::attack::{self, Attack};
-use crate::wire;
 use crate::witness::{self, LARGE, SMALL};
 
 /// How much the server's memory may grow because of unread replies and events. The server caps these at 384 MiB in
@@ -35,26 +35,28 @@ pub(crate) fn events() -> Result<(), Failed> {
 pub(crate) async fn ask_for_large_values(attack: Attack, number: usize) {
     let mut requests = Vec::new();
     if number.is_multiple_of(2) {
-        wire::set_data(&mut requests, 0, SMALL, &[7; 1024]);
+        requests.extend(Op::set(SMALL, [7; 1024], -1).frame(0));
     }
     for xid in 1..=REQUESTS {
-        wire::get_data(&mut requests, xid, LARGE);
+        requests.extend(Op::Get(LARGE.into()).frame(xid));
     }
     ask(&attack, &requests).await;
 }
 
 pub(crate) async fn ask_for_many_small_values(attack: Attack, _: usize) {
-    let mut requests = Vec::new();
-    for xid in 1..=2 {
-        wire::multi_read(&mut requests, xid, SMALL, ELEMENTS);
-    }
+    let read = Op::MultiRead(vec![Op::Get(SMALL.into()); ELEMENTS]);
+    let requests = [read.frame(1), read.frame(2)].concat();
+    // Thousands of attackers wait at the same time.
+    drop(read);
     ask(&attack, &requests).await;
 }
 
 pub(crate) async fn watch(attack: Attack, _: usize) {
-    let mut requests = Vec::new();
-    wire::add_watch(&mut requests, 1, &witness::hot());
-    ask(&attack, &requests).await;
+    let watch = Op::AddWatch {
+        path: witness::hot(),
+        is_recursive: false,
+    };
+    ask(&attack, &watch.frame(1)).await;
 }
 
 async fn ask(attack: &Attack, requests: &[u8]) {

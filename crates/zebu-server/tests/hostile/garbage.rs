@@ -2,9 +2,9 @@
 
 use libtest_mimic::Failed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use zebu_testkit::client::Handshake;
 
 use crate::attack::{self, Attack};
-use crate::wire;
 
 /// How much the server's memory may grow. A connection without a session needs only a socket, a task and a small
 /// buffer.
@@ -52,14 +52,14 @@ fn garbage(kind: usize) -> Vec<u8> {
         3 => b"\0\0\0\x08rubbish!".to_vec(),
         // A session, followed by an invalid frame.
         4 => {
-            let mut bytes = wire::connect(10_000);
+            let mut bytes = Handshake::new(10_000).frame();
             bytes.extend_from_slice(b"\x7f\xff\xff\xffand so on");
             bytes
         }
         // Clients that disconnect too early: during the handshake, before the handshake response, or in the middle of a
         // four-letter word.
-        5 => wire::connect(10_000)[..20].to_vec(),
-        6 => wire::connect(10_000),
+        5 => Handshake::new(10_000).frame()[..20].to_vec(),
+        6 => Handshake::new(10_000).frame(),
         _ => b"rui".to_vec(),
     }
 }

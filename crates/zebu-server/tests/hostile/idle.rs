@@ -8,10 +8,10 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::LocalSet;
+use zebu_testkit::client::Op;
 
 use crate::attack::{self, Attack};
 use crate::server::Target;
-use crate::wire;
 
 /// Maximum server memory per idle session, in bytes.
 const SESSION_BYTES_MAX: u64 = 2048;
@@ -46,10 +46,9 @@ pub(crate) fn run() -> Result<(), Failed> {
 /// Opens a session and sends requests: a write, followed by pipelined reads.
 async fn work(attack: &Attack) -> io::Result<TcpStream> {
     let mut stream = attack.connect_with_session().await?;
-    let mut requests = Vec::new();
-    wire::set_data(&mut requests, 1, "/", b"");
+    let mut requests = Op::set("/", b"", -1).frame(1);
     for xid in 2..=REQUESTS {
-        wire::get_data(&mut requests, xid, "/");
+        requests.extend(Op::Get("/".into()).frame(xid));
     }
     stream.write_all(&requests).await?;
     for _ in 1..=REQUESTS {

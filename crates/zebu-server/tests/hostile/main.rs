@@ -13,7 +13,6 @@ mod garbage;
 mod idle;
 mod server;
 mod slow;
-mod wire;
 mod witness;
 
 use std::env;

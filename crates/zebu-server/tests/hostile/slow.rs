@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use libtest_mimic::Failed;
 use tokio::io::AsyncWriteExt;
+use zebu_testkit::client::Handshake;
 
 use crate::attack::{self, Attack};
-use crate::wire;
 
 /// How much the server's memory may grow. Each connection needs a socket, a task, and room for a partly received frame.
 const MEMORY_MAX: u64 = 250 << 20;
@@ -32,7 +32,7 @@ async fn trickle(attack: &Attack, number: usize) -> std::io::Result<()> {
         // A handshake that never completes.
         0 => {
             let mut stream = attack.connect().await?;
-            send_slowly(&mut stream, &wire::connect(10_000)).await?;
+            send_slowly(&mut stream, &Handshake::new(10_000).frame()).await?;
             attack.wait_for_all_with(&stream).await;
         }
         // A maximum-length first frame.

@@ -1,17 +1,13 @@
 //! A well-behaved client that runs during the attacks.
 
-use std::io::{Read, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
-use zebu_proto::client::{ConnectResponse, ReplyHeader};
-use zebu_proto::jute::Reader;
-
-use crate::wire;
+use zebu_testkit::client::{Answer, Op, Session};
 
 /// Session timeout in milliseconds. Kept short so that the session expires if the server is blocked.
 const SESSION_TIMEOUT_MS: i32 = 10_000;
@@ -52,10 +48,10 @@ pub(crate) struct Report {
 impl Witness {
     /// Connects, creates the nodes and starts sending requests.
     pub(crate) fn start(address: SocketAddr) -> Self {
-        let mut client = Client::connect(address);
-        client.create(&client.hot.clone(), b"0");
-        client.create(LARGE, &vec![7; LARGE_BYTES]);
-        client.create(SMALL, &[7; 1024]);
+        let mut client = TimedSession::open(address);
+        client.call(&Op::create(hot(), b"0"));
+        client.call(&Op::create(LARGE, vec![7; LARGE_BYTES]));
+        client.call(&Op::create(SMALL, [7; 1024]));
         let stop = Arc::new(AtomicBool::new(false));
         let (sender, rounds) = watch::channel(0);
         let stopped = stop.clone();
@@ -67,7 +63,7 @@ impl Witness {
                 sender.send_replace(round);
                 thread::sleep(PAUSE);
             }
-            client.end();
+            client.call(&Op::Close);
             client.report
         });
         Self { thread, stop, rounds }
@@ -92,87 +88,47 @@ impl Report {
     }
 }
 
-struct Client {
-    stream: TcpStream,
-    hot: String,
-    xid: i32,
+/// A session that measures how long its requests take.
+struct TimedSession {
+    session: Session,
     report: Report,
 }
 
-impl Client {
-    fn connect(address: SocketAddr) -> Self {
-        let stream = TcpStream::connect(address).expect("a server that listens");
-        stream.set_nodelay(true).expect("a socket");
-        stream
-            .set_read_timeout(Some(Duration::from_secs(30)))
-            .expect("a socket");
-        let mut client = Self {
-            stream,
-            hot: hot(),
-            xid: 0,
+impl TimedSession {
+    fn open(address: SocketAddr) -> Self {
+        Self {
+            session: Session::open(address, SESSION_TIMEOUT_MS).expect("a session"),
             report: Report {
                 requests: 0,
                 slowest: Duration::ZERO,
             },
-        };
-        client
-            .stream
-            .write_all(&wire::connect(SESSION_TIMEOUT_MS))
-            .expect("an open connection");
-        let response = ConnectResponse::decode(&client.frame()).expect("the answer to a handshake");
-        assert!(response.timeout_ms > 0, "a session");
-        client
+        }
     }
 
-    fn frame(&mut self) -> Vec<u8> {
-        let mut len = [0; 4];
-        self.stream.read_exact(&mut len).expect("the witness is answered");
-        let mut frame = vec![0; u32::from_be_bytes(len) as usize];
-        self.stream.read_exact(&mut frame).expect("the witness is answered");
-        frame
-    }
-
-    /// Sends one request, checks that it succeeded, and returns the body of the reply.
-    fn call(&mut self, encode: impl FnOnce(&mut Vec<u8>, i32)) -> Vec<u8> {
-        self.xid += 1;
-        let mut bytes = Vec::new();
-        encode(&mut bytes, self.xid);
+    /// Sends one request, and checks that it succeeded.
+    fn call(&mut self, op: &Op) -> Answer {
         let start = Instant::now();
-        self.stream.write_all(&bytes).expect("an open connection");
-        let reply = self.frame();
+        let reply = self.session.ask(op);
         self.report.slowest = self.report.slowest.max(start.elapsed());
         self.report.requests += 1;
-        let mut reader = Reader::new(&reply);
-        let header = ReplyHeader::decode(&mut reader).expect("a reply");
-        assert_eq!((header.xid.0, header.err), (self.xid, 0));
-        reader.rest().to_vec()
+        assert_eq!(reply.err, 0);
+        op.answer(&reply).expect("a valid reply")
     }
 
-    fn create(&mut self, path: &str, data: &[u8]) {
-        self.call(|out, xid| wire::create(out, xid, path, data));
+    fn read(&mut self, path: String) -> Vec<u8> {
+        match self.call(&Op::Get(path)) {
+            Answer::Data(Some(data), _) => data,
+            other => panic!("no data: {other:?}"),
+        }
     }
 
     /// Runs one round of requests: writes a value and reads it back. Some rounds also read a large value.
     fn round(&mut self, round: u64) {
         let text = round.to_string();
-        let hot = self.hot.clone();
-        self.call(|out, xid| wire::set_data(out, xid, &hot, text.as_bytes()));
-        let found = self.call(|out, xid| wire::get_data(out, xid, &hot));
-        let found = Reader::new(&found).buffer("data").expect("data");
-        assert_eq!(found, Some(text.as_bytes()));
+        self.call(&Op::set(hot(), text.as_bytes(), -1));
+        assert_eq!(self.read(hot()), text.as_bytes());
         if round.is_multiple_of(32) {
-            let found = self.call(|out, xid| wire::get_data(out, xid, LARGE));
-            assert!(found.len() > LARGE_BYTES);
+            assert_eq!(self.read(LARGE.into()).len(), LARGE_BYTES);
         }
-    }
-
-    fn end(&mut self) {
-        self.call(|out, xid| {
-            wire::frame(out, |out| {
-                use zebu_proto::jute::Write;
-                out.int(xid);
-                out.int(zebu_proto::OpCode::CloseSession.code());
-            });
-        });
     }
 }

@@ -5,11 +5,13 @@ use std::net::SocketAddr;
 
 use serde_json::Value;
 use zebu_server::Config;
+use zebu_testkit::certificates::Authority;
+use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::socket::connect;
+use zebu_testkit::wait::until;
 
 use crate::ensemble::members::Members;
-use crate::support::certificates::Authority;
-use crate::support::ports::free_port;
-use crate::support::{Client, connect, op, string, until, watch};
 use crate::tls::{Tunnel, settings};
 use crate::{Running, start};
 
@@ -225,12 +227,12 @@ fn commands_have_javas_fields() {
 }
 
 /// Returns a client that owns one ephemeral node and has set two watches.
-fn client_with_nodes(running: &Running) -> Client {
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"1", 0);
-    client.create("/a/<b>\"", b"", 1);
-    client.call(op::GET_DATA, &watch("/a"));
-    client.call(op::EXISTS, &watch("/missing"));
+fn client_with_nodes(running: &Running) -> Session {
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"1");
+    client.create_as("/a/<b>\"", b"", Mode::Ephemeral);
+    client.ask(&Op::GetAndWatch("/a".into()));
+    client.ask(&Op::ExistsAndWatch("/missing".into()));
     client
 }
 
@@ -238,13 +240,13 @@ fn client_with_nodes(running: &Running) -> Client {
 fn lists_show_sessions_and_paths() {
     let (running, address) = start_with_port(|_| {});
     let client = client_with_nodes(&running);
-    let session = client.session.to_string();
+    let session = client.id().to_string();
     let dump = get(address, "/commands/dump");
     assert!(dump.body().contains("\"/a/<b>\\\"\""), "{}", dump.body());
     let dump = dump.json();
     assert_eq!(dump["session_id_to_ephemeral_paths"][&session][0], "/a/<b>\"");
     let expiring = dump["expiry_time_to_session_ids"].as_object().unwrap();
-    assert_eq!(expiring.values().next().unwrap()[0], client.session);
+    assert_eq!(expiring.values().next().unwrap()[0], client.id());
     let watches = get(address, "/commands/watches").json();
     assert_eq!(
         watches["session_id_to_watched_paths"][&session]
@@ -254,9 +256,9 @@ fn lists_show_sessions_and_paths() {
         2
     );
     let watches = get(address, "/commands/watches_by_path").json();
-    assert_eq!(watches["path_to_session_ids"]["/missing"][0], client.session);
+    assert_eq!(watches["path_to_session_ids"]["/missing"][0], client.id());
     let connection = &get(address, "/commands/connections").json()["connections"][0];
-    assert_eq!(connection["session_id"], client.session);
+    assert_eq!(connection["session_id"], client.id());
     assert_eq!(connection["last_operation"], "EXIS");
     assert_eq!(connection.as_object().unwrap().len(), 16);
 }
@@ -351,7 +353,7 @@ fn snapshots_require_a_permission_granted_specifically_to_the_caller() {
 fn another_server_starts_from_a_snapshot() {
     let (running, address) = start_with_superuser();
     let mut client = client_with_nodes(&running);
-    client.create("/last", b"data", 0);
+    client.create("/last", b"data");
     let answer = ask(address, "GET /commands/snapshot", SUPER);
     assert_eq!(answer.status, 200, "{answer:?}");
     let length = answer.content.len().to_string();
@@ -371,8 +373,8 @@ fn another_server_starts_from_a_snapshot() {
         std::fs::create_dir(&folder).unwrap();
         std::fs::write(folder.join(format!("snapshot.{zxid}")), &answer.content).unwrap();
     });
-    let mut client = Client::new(other.address, 30_000);
-    assert_eq!(client.call(op::GET_DATA, &watch("/last")).body[4..8], *b"data");
+    let mut client = Session::new(other.address, 30_000);
+    assert_eq!(client.ask(&Op::GetAndWatch("/last".into())).body[4..8], *b"data");
     let brief = ask(address, "GET /commands/snapshot?streaming=false", SUPER);
     assert_eq!(names(brief.body()), ["command", "error"]);
     assert!(brief.field("last_zxid").is_some());
@@ -398,7 +400,7 @@ fn snapshots_can_be_switched_off_and_are_limited() {
 #[test]
 fn shed_clients_keep_their_sessions() {
     let (running, address) = start_with_superuser();
-    let mut clients: Vec<Client> = (0..4).map(|_| Client::new(running.address, 30_000)).collect();
+    let mut clients: Vec<Session> = (0..4).map(|_| Session::new(running.address, 30_000)).collect();
     for (body, status) in [("", 400), ("{\"percentage\": 101}", 400), ("{\"percentage\": 0}", 200)] {
         assert_eq!(
             send(address, "POST /commands/shed", SUPER, body).status,
@@ -418,8 +420,8 @@ fn shed_clients_keep_their_sessions() {
         (&4.into(), &100.into())
     );
     for client in &mut clients {
-        assert_eq!(client.frame(), None);
-        assert!(client.renew(running.address).is_some());
+        assert_eq!(client.message(), None);
+        assert!(client.resume(running.address).is_some());
     }
 }
 
@@ -459,7 +461,7 @@ fn member_without_a_quorum_is_not_ready() {
 #[test]
 fn observer_names_the_follower_from_which_it_learns() {
     const OBSERVER: usize = 4;
-    let port = free_port();
+    let port = free_port().unwrap();
     let mut members = Members::apart(3, 1, move |config| {
         config.ensemble.observer_master_port = Some(port);
         config.admin.enabled = true;
@@ -475,9 +477,9 @@ fn observer_names_the_follower_from_which_it_learns() {
     assert_eq!(named["leader_ip"], members.host(master).to_string());
     assert_eq!(named["is_leader"], false);
 
-    let mut client = Client::new(members.address(OBSERVER), 30_000);
+    let mut client = Session::new(members.address(OBSERVER), 30_000);
     for number in 0..50 {
-        client.create(&format!("/n{number}"), b"", 0);
+        client.create(&format!("/n{number}"), b"");
     }
     let observer = || get(admin(master), "/commands/observers").json()["observers"][0].clone();
     let found = observer();
@@ -556,7 +558,7 @@ fn many_requests_at_once_are_answered_or_refused_while_clients_are_served() {
         // Ignore errors, because the server may have refused the connection already.
         let _ = socket.write_all(request.as_bytes());
     }
-    assert_eq!(client.call(op::GET_DATA, &watch("/a")).err, 0);
+    assert_eq!(client.ask(&Op::GetAndWatch("/a".into())).err, 0);
     let mut answered = 0;
     for mut socket in sockets {
         let mut answer = String::new();
@@ -571,14 +573,12 @@ fn many_requests_at_once_are_answered_or_refused_while_clients_are_served() {
 
 #[test]
 fn caller_behind_a_proxy_has_only_the_address_that_the_proxy_reports() {
-    const SET_ACL: i32 = 7;
     let (running, address) = start_with_port(|config| {
         config.auth.trusts_forwarded_for = true;
         config.admin.rate_limit_interval = 0;
     });
-    let int = |number: i32| number.to_be_bytes().to_vec();
-    let acl = [string("/"), int(1), int(31), string("ip"), string("127.0.0.1"), int(-1)];
-    assert_eq!(Client::new(running.address, 30_000).call(SET_ACL, &acl.concat()).err, 0);
+    let restrict = Op::set_acl("/", [Acl::new(31, "ip", "127.0.0.1")]);
+    assert_eq!(Session::new(running.address, 30_000).ask(&restrict).err, 0);
     for (chain, status) in [
         ("192.0.2.7, 127.0.0.1", 200),
         ("127.0.0.1, 192.0.2.7", 403),

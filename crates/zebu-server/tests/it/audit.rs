@@ -3,16 +3,13 @@
 use std::path::Path;
 
 use zebu_server::{Config, Server};
+use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::wait::until;
 
 use crate::admin::{SUPER, SUPER_DIGEST, ask, send, start_with_port};
 use crate::ensemble::members::Members;
 use crate::start;
-use crate::support::{Client, create, op, set_data, string, until};
 
-const EPHEMERAL: i32 = 1;
-const EPHEMERAL_SEQUENTIAL: i32 = 3;
-const DELETE: i32 = 2;
-const SET_ACL: i32 = 7;
 const OPEN_ACL: &str = "world:anyone:cdrwa";
 
 fn with_audit_log(config: &mut Config) {
@@ -33,57 +30,27 @@ fn events(dir: &Path) -> Vec<String> {
     text.lines().map(event).collect()
 }
 
-fn delete(path: &str) -> Vec<u8> {
-    [string(path), (-1i32).to_be_bytes().to_vec()].concat()
-}
-
-/// Returns the body of a multi request with these operations.
-fn multi(ops: &[(i32, Vec<u8>)]) -> Vec<u8> {
-    let header = |kind: i32, is_end: u8| [&kind.to_be_bytes()[..], &[is_end], &(-1i32).to_be_bytes()].concat();
-    let mut body: Vec<u8> = ops
-        .iter()
-        .flat_map(|(op, record)| [header(*op, 0), record.clone()].concat())
-        .collect();
-    body.extend(header(-1, 1));
-    body
-}
-
 #[test]
 fn each_change_has_one_line_with_its_outcome() {
     let running = start(with_audit_log);
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"secret", 0);
-    client.call(op::CREATE, &create("/a", b"", 0));
-    client.create("/a/e-", b"", EPHEMERAL_SEQUENTIAL);
-    client.call(op::SET_DATA, &set_data("/a", b"secret"));
-    client.call(op::SET_DATA, &set_data("/b\n\tresult=success", b""));
-    client.call(op::GET_DATA, &crate::support::path("/a"));
-    let acl = create("/a", b"", 0);
-    // Extract the ACL from a create request; it sits between the data and the flags.
-    let acl = [
-        string("/a"),
-        acl[string("/a").len() + 4..acl.len() - 4].to_vec(),
-        (-1i32).to_be_bytes().to_vec(),
-    ]
-    .concat();
-    assert_eq!(client.call(SET_ACL, &acl).err, 0);
-    let made = (op::CREATE, create("/m", b"", 0));
-    assert_eq!(
-        client
-            .call(op::MULTI, &multi(&[made.clone(), (DELETE, delete("/m"))]))
-            .err,
-        0
-    );
-    client.call(op::MULTI, &multi(&[made, (DELETE, delete("/none"))]));
-    client.call(DELETE, &delete("/none"));
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"secret");
+    client.ask(&Op::create("/a", b""));
+    client.create_as("/a/e-", b"", Mode::EphemeralSequential);
+    client.ask(&Op::set("/a", b"secret", -1));
+    client.ask(&Op::set("/b\n\tresult=success", b"", -1));
+    client.ask(&Op::Get("/a".into()));
+    assert_eq!(client.ask(&Op::set_acl("/a", Acl::open())).err, 0);
+    let made = Op::create("/m", b"");
+    assert_eq!(client.ask(&Op::Multi(vec![made.clone(), Op::delete("/m", -1)])).err, 0);
+    client.ask(&Op::Multi(vec![made, Op::delete("/none", -1)]));
+    client.ask(&Op::delete("/none", -1));
     // This client disconnects without waiting for the reply.
-    let mut hasty = Client::new(running.address, 30_000);
-    hasty.send(op::CREATE, &create("/hasty", b"", 0));
+    let mut hasty = Session::new(running.address, 30_000);
+    hasty.send(&Op::create("/hasty", b""));
     drop(hasty);
-    until("the node exists", || {
-        client.call(op::EXISTS, &crate::support::path("/hasty")).err == 0
-    });
-    client.call(op::CLOSE_SESSION, b"");
+    until("the node exists", || client.ask(&Op::Exists("/hasty".into())).err == 0);
+    client.ask(&Op::Close);
     running.server.stop();
     let of_client = |rest: &str| format!("ip=127.0.0.1 operation={rest}");
     assert_eq!(
@@ -112,9 +79,9 @@ fn changes_are_logged_by_the_clients_server_and_ephemeral_deletions_once() {
     let mut members = Members::start(3, with_audit_log);
     let (leader, follower) = (members.leader(), members.follower());
     let mut client = members.client(follower, 30_000);
-    client.create("/e", b"", EPHEMERAL);
-    client.call(op::CREATE, &create("/e", b"", 0));
-    client.call(op::CLOSE_SESSION, b"");
+    client.create_as("/e", b"", Mode::Ephemeral);
+    client.ask(&Op::create("/e", b""));
+    client.ask(&Op::Close);
     for number in members.all() {
         members.stop(number);
     }

@@ -6,18 +6,16 @@ use std::path::{Path, PathBuf};
 
 use zebu_server::config::ConsoleNodes;
 use zebu_server::{Config, Server};
+use zebu_testkit::certificates::{Authority, Issued};
+use zebu_testkit::client::{Acl, Handshake, Mode, Op, Session};
+use zebu_testkit::socket::connect;
 use zebu_tls::{ClientAuth, Mismatch, TlsSettings};
 
 use crate::sasl::{log_in, with_file_of_users};
 use crate::start;
-use crate::support::certificates::{Authority, Issued};
-use crate::support::{Client, buffer, connect, op, path, string};
 use crate::tls::{Tunnel, settings};
 
-const SET_ACL: i32 = 7;
-const AUTH: i32 = 100;
 const NO_AUTH: i32 = -102;
-const EPHEMERAL: i32 = 1;
 const LOGIN: &str = "ann:secret";
 
 /// In plain text: nobody, a digest login, a SASL login. Over TLS: no certificate, a client's certificate, a revoked
@@ -106,13 +104,18 @@ fn security_page_has_the_table() {
 #[test]
 fn computed_password_resumes_a_session_without_its_identities() {
     let running = start(|_| {});
-    let mut owner = Client::new(running.address, 30_000);
+    let mut owner = Session::new(running.address, 30_000);
     close_root(&mut owner, &[]);
-    assert_eq!(owner.call(op::GET_DATA, &path("/")).err, 0);
-    let password = zebu_proto::session::password(zebu_proto::SessionId(owner.session));
-    let mut other = Client::with_session(running.address, 30_000, owner.session, &password).unwrap();
-    assert_eq!(other.session, owner.session);
-    assert_eq!(other.call(op::GET_DATA, &path("/")).err, NO_AUTH);
+    assert_eq!(owner.ask(&Op::Get("/".into())).err, 0);
+    let password = zebu_proto::session::password(zebu_proto::SessionId(owner.id()));
+    let guessed = Handshake {
+        session: owner.id(),
+        password: password.to_vec(),
+        ..Handshake::new(30_000)
+    };
+    let mut other = Session::shake_hands(running.address, &guessed).unwrap();
+    assert_eq!(other.id(), owner.id());
+    assert_eq!(other.ask(&Op::Get("/".into())).err, NO_AUTH);
 }
 
 /// Returns a cell of the table.
@@ -205,8 +208,8 @@ impl Site {
 /// Creates the open, ephemeral node `/mark`, and gives `/` to every caller who has a name.
 fn fill(config: Config) {
     let server = Server::start(config).unwrap();
-    let mut client = Client::new(server.client_address(), 60_000);
-    client.create("/mark", b"data", EPHEMERAL);
+    let mut client = Session::new(server.client_address(), 60_000);
+    client.create_as("/mark", b"data", Mode::Ephemeral);
     close_root(
         &mut client,
         &[("sasl", "bob"), ("x509", "CN=C"), ("x509", "CN=R"), ("x509", "CN=A")],
@@ -214,24 +217,19 @@ fn fill(config: Config) {
 }
 
 /// Logs in, and restricts `/` to this login and `others`.
-fn close_root(client: &mut Client, others: &[(&str, &str)]) {
+fn close_root(client: &mut Session, others: &[(&str, &str)]) {
     add_digest(client);
-    let mut body = string("/");
-    body.extend(i32::try_from(others.len() + 1).unwrap().to_be_bytes());
-    for (scheme, id) in [("auth", "")].iter().chain(others) {
-        body.extend([31i32.to_be_bytes().to_vec(), string(scheme), string(id)].concat());
-    }
-    body.extend((-1i32).to_be_bytes());
-    assert_eq!(client.call(SET_ACL, &body).err, 0);
+    let ids = [("auth", "")].iter().chain(others);
+    let acl: Vec<_> = ids.map(|(scheme, id)| Acl::new(31, scheme, id)).collect();
+    assert_eq!(client.ask(&Op::set_acl("/", acl)).err, 0);
 }
 
-fn add_digest(client: &mut Client) {
-    let packet = [vec![0; 4], string("digest"), buffer(LOGIN.as_bytes())].concat();
-    assert_eq!(client.call(AUTH, &packet).err, 0);
+fn add_digest(client: &mut Session) {
+    assert_eq!(client.ask(&Op::auth("digest", LOGIN)).err, 0);
 }
 
 fn reads(port: SocketAddr, caller: &str, node: &str) -> bool {
-    let Some(mut client) = Client::try_new(port, 30_000) else {
+    let Some(mut client) = Session::try_new(port, 30_000) else {
         return false;
     };
     match caller {
@@ -239,7 +237,7 @@ fn reads(port: SocketAddr, caller: &str, node: &str) -> bool {
         "S" => assert_eq!(log_in(&mut client, "bob", "secret").err, 0),
         _ => {}
     }
-    client.call(op::GET_DATA, &path(node)).err == 0
+    client.ask(&Op::Get(node.into())).err == 0
 }
 
 /// Returns what arrives until the connection ends. A port that refuses the caller may reset the connection.

@@ -5,8 +5,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use zebu_server::{Config, Server};
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::wait::until;
 
-use crate::support::{Client, op, set_data, until, watch};
 use crate::{Running, start};
 
 const CLIENTS: usize = 8;
@@ -20,10 +21,10 @@ const ENDS_WITHIN: Duration = Duration::from_secs(4);
 /// sent.
 fn write(running: &Running, client: usize, writing: &AtomicUsize) -> (u64, u64) {
     let path = format!("/{client}");
-    let mut session = Client::new(running.address, 30_000);
-    session.create(&path, b"0", 0);
+    let mut session = Session::new(running.address, 30_000);
+    session.create(&path, b"0");
     for number in 1..=WINDOW {
-        session.send(op::SET_DATA, &set_data(&path, number.to_string().as_bytes()));
+        session.send(&Op::set(&path, number.to_string(), -1));
     }
     let mut acknowledged = 0;
     while let Some(reply) = session.reply() {
@@ -33,10 +34,7 @@ fn write(running: &Running, client: usize, writing: &AtomicUsize) -> (u64, u64) 
             writing.fetch_add(1, Ordering::Relaxed);
         }
         let next = (acknowledged + WINDOW).to_string();
-        if session
-            .try_send(op::SET_DATA, &set_data(&path, next.as_bytes()))
-            .is_err()
-        {
+        if session.try_send(&Op::set(&path, next.as_bytes(), -1)).is_err() {
             // The server has stopped. Count the replies that it had already sent.
             while session.reply().is_some() {
                 acknowledged += 1;
@@ -66,9 +64,9 @@ fn a_stopped_server_ends_quickly_and_keeps_acknowledged_writes() {
     let Running { server, dir, .. } = running;
     drop(server);
     let server = Server::start(Config::for_test(dir.path())).unwrap();
-    let mut session = Client::new(server.client_address(), 30_000);
+    let mut session = Session::new(server.client_address(), 30_000);
     for (client, (acknowledged, sent)) in last.into_iter().enumerate() {
-        let data = session.call(op::GET_DATA, &watch(&format!("/{client}"))).body;
+        let data = session.ask(&Op::GetAndWatch(format!("/{client}"))).body;
         let len = u32::from_be_bytes(data[..4].try_into().unwrap()) as usize;
         let found: u64 = std::str::from_utf8(&data[4..4 + len]).unwrap().parse().unwrap();
         assert!(

@@ -1,19 +1,23 @@
 //! Tests the `ensemble` auth scheme, which lets a client name the ensemble it expects (`ensembleAuthName`).
 
-use zebu_server::Config;
+use std::io::Write;
 
-use crate::support::{Client, Reply, buffer, string};
+use zebu_server::Config;
+use zebu_testkit::client::{Op, Reply, Session};
+
 use crate::{Running, start};
 
-const AUTH: i32 = 100;
 const AUTH_FAILED: i32 = -115;
 
 /// Sends an `ensemble` auth packet with the given ensemble name. Returns the reply, or `None` if the server closes the
 /// connection without replying.
 fn answer(running: &Running, name: &[u8]) -> Option<Reply> {
-    let mut client = Client::new(running.address, 10_000);
-    let body = [0i32.to_be_bytes().to_vec(), string("ensemble"), buffer(name)].concat();
-    client.send(AUTH, &body);
+    let mut client = Session::new(running.address, 10_000);
+    // A name need not be UTF-8, so it replaces a placeholder at the end of the request.
+    let mut frame = Op::auth("ensemble", &"?".repeat(name.len())).frame(1);
+    frame.truncate(frame.len() - name.len());
+    frame.extend(name);
+    client.socket().write_all(&frame).unwrap();
     client.reply()
 }
 

@@ -5,8 +5,10 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::wait::until;
+
 use crate::start;
-use crate::support::{Client, op, string, until};
 
 /// Number of requests that the flooding client sends in one write.
 const PIECE: usize = 10_000;
@@ -31,28 +33,21 @@ impl Drop for End<'_> {
     }
 }
 
-fn exists(path: &str) -> Vec<u8> {
-    [&string(path)[..], &[0]].concat()
-}
-
 #[test]
 fn a_flooding_client_does_not_delay_others() {
     let running = start(|_| {});
-    let mut flooding = Client::new(running.address, 30_000);
+    let flooding = Session::new(running.address, 30_000);
     // Connect at least one client per server thread, so that some client shares a thread with the flooding client.
-    let others: Vec<Client> = (0..8).map(|_| Client::new(running.address, 30_000)).collect();
-    let body = exists("/x");
-    let frame = [&12u32.to_be_bytes()[..], &op::EXISTS.to_be_bytes(), &body].concat();
-    let frame = [&u32::try_from(frame.len()).unwrap().to_be_bytes()[..], &frame].concat();
-    let piece = frame.repeat(PIECE);
+    let others: Vec<Session> = (0..8).map(|_| Session::new(running.address, 30_000)).collect();
+    let piece = Op::Exists("/x".into()).frame(12).repeat(PIECE);
     let (end, answered) = (AtomicBool::new(false), AtomicU64::new(0));
     let mut worst = 0;
     thread::scope(|threads| {
-        let mut reading = flooding.socket.try_clone().unwrap();
-        let ending = End(&end, flooding.socket.try_clone().unwrap());
+        let mut reading = flooding.socket().try_clone().unwrap();
+        let ending = End(&end, flooding.socket().try_clone().unwrap());
         threads.spawn(|| {
             while !end.load(Ordering::Relaxed) {
-                if flooding.socket.write_all(&piece).is_err() {
+                if flooding.socket().write_all(&piece).is_err() {
                     break;
                 }
             }
@@ -71,7 +66,7 @@ fn a_flooding_client_does_not_delay_others() {
             let mut during: Vec<u64> = (0..ROUNDS)
                 .map(|_| {
                     let before = answered.load(Ordering::Relaxed);
-                    other.call(op::EXISTS, &exists("/"));
+                    other.ask(&Op::Exists("/".into()));
                     answered.load(Ordering::Relaxed) - before
                 })
                 .collect();

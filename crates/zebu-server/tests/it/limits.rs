@@ -5,9 +5,10 @@ use std::net::TcpStream;
 use std::num::NonZeroU32;
 
 use zebu_proto::ErrorCode;
-use zebu_proto::client::{MultiOp, MultiRequest};
+use zebu_testkit::client::{Handshake, Op, Session};
+use zebu_testkit::socket::connect;
+use zebu_testkit::wait::until;
 
-use crate::support::{Client, connect, create, op, set_data, string, until};
 use crate::{Running, start};
 
 /// Returns whether the server has closed a connection without sending anything.
@@ -20,18 +21,8 @@ fn is_closed(socket: &mut TcpStream) -> bool {
     }
 }
 
-fn client(running: &Running) -> Option<Client> {
-    Client::with_session(running.address, 10_000, 0, &[0; 16])
-}
-
-const AUTH: i32 = 100;
-
-/// Returns the body of an auth packet for the `digest` scheme.
-fn digest(user_and_password: &str) -> Vec<u8> {
-    let mut body = 0i32.to_be_bytes().to_vec();
-    body.extend(string("digest"));
-    body.extend(string(user_and_password));
-    body
+fn client(running: &Running) -> Option<Session> {
+    Session::shake_hands(running.address, &Handshake::new(10_000))
 }
 
 fn monitor(running: &Running, key: &str) -> String {
@@ -87,7 +78,7 @@ fn resuming_a_session_takes_fewer_tokens_than_creating_one() {
     // The throttle starts with six tokens. Creating a session takes three, and resuming it takes two. That leaves one
     // token, which is too few for a second resume or another new session.
     let first = client(&running).unwrap();
-    let resume = || Client::with_session(running.address, 10_000, first.session, &first.password);
+    let resume = || first.resume(running.address);
     assert!(resume().is_some());
     assert!(resume().is_none());
     assert!(client(&running).is_none());
@@ -108,13 +99,13 @@ fn a_connection_without_a_session_is_closed_after_a_timeout() {
 fn a_frame_longer_than_the_limit_closes_its_connection() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 1000);
     let (mut one, mut other) = (client(&running).unwrap(), client(&running).unwrap());
-    other.create("/fits", &[0; 900], 0);
-    one.socket.write_all(&1001u32.to_be_bytes()).unwrap();
+    other.create("/fits", &[0; 900]);
+    one.socket().write_all(&1001u32.to_be_bytes()).unwrap();
     assert_eq!(one.reply(), None);
     let mut negative = client(&running).unwrap();
-    negative.socket.write_all(&(-1i32).to_be_bytes()).unwrap();
+    negative.socket().write_all(&(-1i32).to_be_bytes()).unwrap();
     assert_eq!(negative.reply(), None);
-    other.create("/still-there", b"", 0);
+    other.create("/still-there", b"");
 }
 
 #[test]
@@ -124,18 +115,16 @@ fn a_large_request_above_the_bound_closes_its_connection() {
         config.limits.large_requests.max_bytes = 500;
     });
     let (mut one, mut other) = (client(&running).unwrap(), client(&running).unwrap());
-    other.create("/small", b"", 0);
-    other.create("/large", &[0; 300], 0);
-    one.send(op::CREATE, &create("/too-large", &[0; 600], 0));
+    other.create("/small", b"");
+    other.create("/large", &[0; 300]);
+    one.send(&Op::create("/too-large", [0; 600]));
     assert_eq!(one.reply(), None);
     // The size limit must also apply to large read requests, even though the server answers them immediately.
     let mut reader = client(&running).unwrap();
-    let mut body = string(&format!("/{}", "x".repeat(600)));
-    body.push(0);
-    reader.send(op::EXISTS, &body);
+    reader.send(&Op::Exists(format!("/{}", "x".repeat(600))));
     assert_eq!(reader.reply(), None);
     assert_eq!(monitor(&running, "large_requests_rejected"), "2");
-    other.create("/large/again", &[0; 300], 0);
+    other.create("/large/again", &[0; 300]);
 }
 
 #[test]
@@ -146,14 +135,14 @@ fn requests_before_a_too_large_one_are_applied() {
     });
     let (mut one, mut other) = (client(&running).unwrap(), client(&running).unwrap());
     one.send_together(&[
-        (op::CREATE, &create("/first", b"", 0)),
-        (op::CREATE, &create("/second", b"", 0)),
-        (op::CREATE, &create("/too-large", &[0; 600], 0)),
+        Op::create("/first", b""),
+        Op::create("/second", b""),
+        Op::create("/too-large", [0; 600]),
     ]);
     while one.reply().is_some() {}
     // Poll until the nodes exist, because the server may close the connection before it has applied the first two
     // requests.
-    let mut exists = |path| other.call(op::EXISTS, &[&string(path)[..], &[0]].concat()).err == 0;
+    let mut exists = |path: &str| other.ask(&Op::Exists(path.into())).err == 0;
     until("the last request is applied", || exists("/second"));
     assert!(exists("/first"));
 }
@@ -162,15 +151,15 @@ fn requests_before_a_too_large_one_are_applied() {
 fn a_client_without_the_required_identity_receives_an_error_and_is_closed() {
     let running = start(|config| config.auth.enforced_schemes = Some(vec!["digest".into()]));
     let mut stranger = client(&running).unwrap();
-    let xid = stranger.send(op::EXISTS, &[&string("/")[..], &[0]].concat());
+    let xid = stranger.send(&Op::Exists("/".into()));
     let reply = stranger.reply().unwrap();
     assert_eq!((reply.xid, reply.err), (xid, -124));
     assert_eq!(stranger.reply(), None);
 
     let mut known = client(&running).unwrap();
-    assert_eq!(known.call(AUTH, &digest("user:password")).err, 0);
-    assert_eq!(known.call(op::SET_DATA, &set_data("/", b"x")).err, 0);
-    assert_eq!(known.call(op::CLOSE_SESSION, b"").err, 0);
+    assert_eq!(known.ask(&Op::auth("digest", "user:password")).err, 0);
+    assert_eq!(known.ask(&Op::set("/", b"x", -1)).err, 0);
+    assert_eq!(known.ask(&Op::Close).err, 0);
 }
 
 /// A client that pipelines many large reads must get every reply. The queued replies take hardly any memory, because
@@ -179,12 +168,9 @@ fn a_client_without_the_required_identity_receives_an_error_and_is_closed() {
 fn pipelined_large_reads_after_a_write_are_answered() {
     let running = start(|_| {});
     let mut client = client(&running).unwrap();
-    client.create("/large", &[7; 1_000_000], 0);
-    let write = set_data("/", b"x");
-    let mut read = string("/large");
-    read.push(0);
-    let mut requests = vec![(op::SET_DATA, &write[..])];
-    requests.extend(std::iter::repeat_n((op::GET_DATA, &read[..]), 100));
+    client.create("/large", &[7; 1_000_000]);
+    let mut requests = vec![Op::set("/", b"x", -1)];
+    requests.extend(std::iter::repeat_n(Op::Get("/large".into()), 100));
     for xid in client.send_together(&requests) {
         let reply = client.reply().expect("the connection stays open");
         assert_eq!((reply.xid, reply.err), (xid, 0));
@@ -198,15 +184,12 @@ fn pipelined_lists_after_a_write_are_answered() {
     const READS: usize = 2900;
     let running = start(|_| {});
     let mut client = client(&running).unwrap();
-    client.create("/list", b"", 0);
+    client.create("/list", b"");
     for child in 0..700 {
-        client.create(&format!("/list/{child:040}"), b"", 0);
+        client.create(&format!("/list/{child:040}"), b"");
     }
-    let write = set_data("/", b"x");
-    let mut read = string("/list");
-    read.push(0);
-    let mut requests = vec![(op::SET_DATA, &write[..])];
-    requests.extend(std::iter::repeat_n((op::GET_CHILDREN, &read[..]), READS));
+    let mut requests = vec![Op::set("/", b"x", -1)];
+    requests.extend(std::iter::repeat_n(Op::Children("/list".into()).without_stat(), READS));
     for xid in client.send_together(&requests) {
         let reply = client.reply().expect("the connection stays open");
         assert_eq!((reply.xid, reply.err), (xid, 0));
@@ -220,18 +203,14 @@ fn pipelined_lists_after_a_write_are_answered() {
 fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     let running = start(|config| config.limits.jute_max_buffer_bytes = 100_000);
     let mut client = client(&running).unwrap();
-    client.create("/large", &[7; 90_000], 0);
-    client.create("/list", b"", 0);
+    client.create("/large", &[7; 90_000]);
+    client.create("/list", b"");
     for child in 0..5000 {
-        client.create(&format!("/list/{child:0100}"), b"", 0);
+        client.create(&format!("/list/{child:0100}"), b"");
     }
-    let data = || MultiOp::GetData { path: "/large".into() };
-    let list = || MultiOp::GetChildren { path: "/list".into() };
-    let mut read = |ops| {
-        let mut body = Vec::new();
-        MultiRequest { ops }.encode(&mut body);
-        client.call(op::MULTI_READ, &body).err
-    };
+    let data = || Op::Get("/large".into());
+    let list = || Op::Children("/list".into());
+    let mut read = |ops| client.ask(&Op::MultiRead(ops)).err;
     assert_eq!(read(vec![data(), data(), data(), data(), data(), data(), data()]), 0);
     assert_eq!(read(vec![data(), list()]), 0);
     assert_eq!(read(vec![list(), data()]), 0);
@@ -244,16 +223,16 @@ fn the_number_of_identities_of_a_client_is_limited() {
     let mut client = client(&running).unwrap();
     let refused = (0..100).find(|number| {
         // Send every identity twice, to check that duplicates are counted only once.
-        let auth = digest(&format!("{}:{}", "u".repeat(5000), number / 2));
-        let xid = client.send(AUTH, &auth);
+        let auth = Op::auth("digest", &format!("{}:{}", "u".repeat(5000), number / 2));
+        let xid = client.send(&auth);
         let reply = client.reply().unwrap();
         assert_eq!(reply.xid, xid);
         reply.err != 0
     });
     assert_eq!(refused, Some(24));
     assert_eq!(client.reply(), None);
-    let mut many = Client::new(running.address, 10_000);
+    let mut many = Session::new(running.address, 10_000);
     for number in 0..200 {
-        assert_eq!(many.call(AUTH, &digest(&format!("user-{number}:password"))).err, 0);
+        assert_eq!(many.ask(&Op::auth("digest", &format!("user-{number}:password"))).err, 0);
     }
 }

@@ -15,7 +15,6 @@ mod permissions;
 mod restore;
 mod sasl;
 mod snapshots;
-mod support;
 mod template;
 mod tls;
 mod words;
@@ -45,6 +44,6 @@ fn start(configure: impl FnOnce(&mut Config)) -> Running {
 
 impl Running {
     fn word(&self, word: &str) -> String {
-        support::word(self.address, word.as_bytes())
+        zebu_testkit::socket::word(self.address, word.as_bytes())
     }
 }

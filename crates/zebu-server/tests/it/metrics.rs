@@ -6,10 +6,11 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
 use zebu_server::config::{Listen, MetricNames};
 use zebu_server::{Config, Server};
+use zebu_testkit::certificates::Authority;
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::socket::word;
 use zebu_tls::TlsSettings;
 
-use crate::support::certificates::Authority;
-use crate::support::{self, Client, op, watch};
 use crate::tls::Tunnel;
 use crate::{Running, start};
 
@@ -74,9 +75,9 @@ fn check_form(page: &str) {
 #[test]
 fn page_has_the_names_of_java_and_escaped_labels() {
     let running = exporter(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a\"b\\c", b"12345", 0);
-    client.call(op::GET_DATA, &watch("/a\"b\\c"));
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a\"b\\c", b"12345");
+    client.ask(&Op::GetAndWatch("/a\"b\\c".into()));
     let page = running.metrics("/metrics");
     check_form(&page);
     for sample in [
@@ -102,17 +103,16 @@ fn page_has_the_names_of_java_and_escaped_labels() {
 #[test]
 fn writes_beyond_a_hard_quota_are_counted_by_top_level_node() {
     let running = exporter(|config| config.znodes.enforce_quota = true);
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/app", b"", 0);
-    client.create("/zookeeper/quota/app", b"", 0);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/app", b"");
+    client.create("/zookeeper/quota/app", b"");
     client.create(
         "/zookeeper/quota/app/zookeeper_limits",
         b"count=-1,bytes=-1=;byteHardLimit=-1;countHardLimit=2",
-        0,
     );
-    client.create("/zookeeper/quota/app/zookeeper_stats", b"count=0,bytes=0", 0);
+    client.create("/zookeeper/quota/app/zookeeper_stats", b"count=0,bytes=0");
     for (node, error) in [("/app/a", 0), ("/app/b", -125), ("/app/c", -125), ("/other", 0)] {
-        let reply = client.call(op::CREATE, &support::create(node, b"", 0));
+        let reply = client.ask(&Op::create(node, b""));
         assert_eq!(reply.err, error, "{node}");
     }
     let page = running.metrics("/metrics");
@@ -200,5 +200,5 @@ fn server_runs_without_metrics_if_the_port_is_in_use() {
     config.metrics.http = listen(address.port());
     let server = Server::start(config).unwrap();
     assert_eq!(server.metrics_address(), None);
-    assert_eq!(support::word(server.client_address(), b"ruok"), "imok");
+    assert_eq!(word(server.client_address(), b"ruok"), "imok");
 }

@@ -1,14 +1,11 @@
 //! Tests that each ACL permission allows only its own operation, under every auth scheme.
 
 use zebu_server::Config;
+use zebu_testkit::client::{Acl, Op, Session};
 
 use crate::sasl::{log_in, with_file_of_users};
-use crate::support::{Client, buffer, create, op, path, set_data, string};
 use crate::tls::secured;
 
-const AUTH: i32 = 100;
-const DELETE: i32 = 2;
-const SET_ACL: i32 = 7;
 const NO_AUTH: i32 = -102;
 
 /// All permissions, in bit order: read, write, create, delete, admin.
@@ -16,16 +13,6 @@ const PERMISSIONS: [i32; 5] = [1, 2, 4, 8, 16];
 /// User names with the SHA-1 hashes of `alice:secret` and `super:root`, in the form used by `digest` ACLs.
 const ALICE: &str = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
 const SUPER: &str = "super:zUZ0bpqYS7FucDXsnUgxOWTto1s=";
-
-fn set_acl(node: &str, permissions: i32, scheme: &str, id: &str) -> Vec<u8> {
-    let mut body = string(node);
-    body.extend(1i32.to_be_bytes());
-    body.extend(permissions.to_be_bytes());
-    body.extend(string(scheme));
-    body.extend(string(id));
-    body.extend((-1i32).to_be_bytes());
-    body
-}
 
 /// A table indexed by `[permission][operation]`. An entry is `true` if the operation succeeds on a node whose ACL
 /// grants only that permission.
@@ -46,39 +33,33 @@ const GRANTED: Permitted = {
 
 /// Grants each permission in turn to the identity `scheme:id`, and returns which operations `client` can then perform.
 /// Each permission gets its own node under `folder`. The helper client `anybody` creates these nodes.
-fn attempt(anybody: &mut Client, client: &mut Client, folder: &str, scheme: &str, id: &str) -> Permitted {
-    anybody.create(folder, b"", 0);
+fn attempt(anybody: &mut Session, client: &mut Session, folder: &str, scheme: &str, id: &str) -> Permitted {
+    anybody.create(folder, b"");
     PERMISSIONS.map(|permission| {
         let node = format!("{folder}/{permission}");
-        anybody.create(&node, b"", 0);
-        anybody.create(&format!("{node}/old"), b"", 0);
-        let restricted = anybody.call(SET_ACL, &set_acl(&node, permission, scheme, id));
+        anybody.create(&node, b"");
+        anybody.create(&format!("{node}/old"), b"");
+        let restrict = Op::set_acl(&node, [Acl::new(permission, scheme, id)]);
+        let restricted = anybody.ask(&restrict);
         assert_eq!(restricted.err, 0, "{scheme}:{id}");
-        let delete = [string(&format!("{node}/old")), (-1i32).to_be_bytes().to_vec()].concat();
         let operations = [
-            (op::GET_DATA, path(&node)),
-            (op::SET_DATA, set_data(&node, b"")),
-            (op::CREATE, create(&format!("{node}/new"), b"", 0)),
-            (DELETE, delete),
-            (SET_ACL, set_acl(&node, permission, scheme, id)),
+            Op::Get(node.clone()),
+            Op::set(&node, b"", -1),
+            Op::create(format!("{node}/new"), b""),
+            Op::delete(format!("{node}/old"), -1),
+            restrict,
         ];
-        operations.map(|(operation, body)| match client.call(operation, &body).err {
+        operations.map(|operation| match client.ask(&operation).err {
             0 => true,
             NO_AUTH => false,
-            other => panic!("operation {operation} on {node}: {other}"),
+            other => panic!("{operation:?}: {other}"),
         })
     })
 }
 
 /// Authenticates a client using the `digest` scheme.
-fn prove(client: &mut Client, user_and_password: &str) {
-    let body = [
-        0i32.to_be_bytes().to_vec(),
-        string("digest"),
-        buffer(user_and_password.as_bytes()),
-    ]
-    .concat();
-    assert_eq!(client.call(AUTH, &body).err, 0);
+fn prove(client: &mut Session, user_and_password: &str) {
+    assert_eq!(client.ask(&Op::auth("digest", user_and_password)).err, 0);
 }
 
 #[test]
@@ -89,7 +70,7 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         config.auth.x509_super_user = Some("CN=root".to_owned());
         config.auth.super_users = vec!["admin".to_owned()];
     });
-    let new = || Client::new(server.running.address, 30_000);
+    let new = || Session::new(server.running.address, 30_000);
     let by_password = |user_and_password: &str| {
         let mut client = new();
         prove(&mut client, user_and_password);

@@ -5,16 +5,12 @@ use std::path::Path;
 
 use serde_json::Value;
 use zebu_server::{Config, Server};
+use zebu_testkit::client::{Event, Mode, Op, Session};
 
 use crate::Running;
 use crate::admin::{Answer, SUPER, SUPER_DIGEST, ask, send, start_with_superuser};
 use crate::ensemble::members::Members;
-use crate::support::{Client, buffer, create, op, path, set_data, watch};
 
-const DELETE: i32 = 2;
-const PERSISTENT: i32 = 0;
-const EPHEMERAL: i32 = 1;
-const SEQUENTIAL: i32 = 2;
 const NO_NODE: i32 = -101;
 const NOT_READ_ONLY: i32 = -119;
 
@@ -36,8 +32,8 @@ fn counts(answer: &Answer) -> [i64; 4] {
     ["created", "changed", "deleted", "left_out"].map(|name| json[name].as_i64().unwrap())
 }
 
-fn data(client: &mut Client, node: &str) -> Result<Vec<u8>, i32> {
-    let reply = client.call(op::GET_DATA, &path(node));
+fn data(client: &mut Session, node: &str) -> Result<Vec<u8>, i32> {
+    let reply = client.ask(&Op::Get(node.into()));
     match reply.err {
         0 => {
             let len = u32::from_be_bytes(reply.body[..4].try_into().unwrap());
@@ -47,16 +43,13 @@ fn data(client: &mut Client, node: &str) -> Result<Vec<u8>, i32> {
     }
 }
 
-fn delete(client: &mut Client, node: &str) {
-    let mut body = path(node);
-    body.pop();
-    body.extend((-1i32).to_be_bytes());
-    assert_eq!(client.call(DELETE, &body).err, 0);
+fn delete(client: &mut Session, node: &str) {
+    assert_eq!(client.ask(&Op::delete(node, -1)).err, 0);
 }
 
 /// Creates a sequential node, and returns its name.
-fn sequential(client: &mut Client, prefix: &str) -> String {
-    let reply = client.call(op::CREATE, &create(prefix, b"", SEQUENTIAL));
+fn sequential(client: &mut Session, prefix: &str) -> String {
+    let reply = client.ask(&Op::create_as(prefix, b"", Mode::Sequential).without_stat());
     assert_eq!(reply.err, 0);
     String::from_utf8(reply.body[4..].to_vec()).unwrap()
 }
@@ -68,10 +61,10 @@ fn assert_no_leftover(data_dir: &Path) {
 #[test]
 fn restored_data_survives_a_restart() {
     let (running, address) = start_with_superuser();
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"before", PERSISTENT);
-    client.create("/queue", b"", PERSISTENT);
-    client.create("/mine", b"", EPHEMERAL);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"before");
+    client.create("/queue", b"");
+    client.create_as("/mine", b"", Mode::Ephemeral);
     for _ in 0..3 {
         let name = sequential(&mut client, "/queue/n-");
         delete(&mut client, &name);
@@ -80,14 +73,14 @@ fn restored_data_survives_a_restart() {
     assert_eq!(counts(&restore(address, &snapshot)), [0, 0, 0, 1]);
 
     delete(&mut client, "/queue");
-    client.call(op::SET_DATA, &set_data("/a", b"after"));
-    client.create("/new", b"", PERSISTENT);
-    client.create("/new/child", b"", PERSISTENT);
-    client.call(op::GET_DATA, &watch("/a"));
+    client.ask(&Op::set("/a", b"after", -1));
+    client.create("/new", b"");
+    client.create("/new/child", b"");
+    client.ask(&Op::GetAndWatch("/a".into()));
     assert_eq!(counts(&restore(address, &snapshot)), [1, 1, 2, 1]);
 
-    let event = client.frame().unwrap();
-    assert!(event.ends_with(&buffer(b"/a")), "the watch is triggered: {event:?}");
+    let event = Event::of(&client.message().unwrap()).unwrap().unwrap();
+    assert_eq!(event.path, "/a", "the watch is triggered: {event:?}");
     assert_eq!(data(&mut client, "/a"), Ok(b"before".to_vec()));
     assert_eq!(data(&mut client, "/new"), Err(NO_NODE));
     assert_eq!(data(&mut client, "/mine"), Ok(Vec::new()), "the session lives");
@@ -97,7 +90,7 @@ fn restored_data_survives_a_restart() {
     server.stop();
     assert_no_leftover(dir.path());
     let server = Server::start(Config::for_test(dir.path())).unwrap();
-    let mut client = Client::new(server.client_address(), 30_000);
+    let mut client = Session::new(server.client_address(), 30_000);
     assert_eq!(data(&mut client, "/a"), Ok(b"before".to_vec()));
     assert_eq!(data(&mut client, "/new"), Err(NO_NODE));
 }
@@ -105,11 +98,11 @@ fn restored_data_survives_a_restart() {
 #[test]
 fn damaged_snapshot_changes_nothing() {
     let (running, address) = start_with_superuser();
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"data", PERSISTENT);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"data");
     let whole = snapshot(address);
     delete(&mut client, "/a");
-    let zxid = client.call(op::EXISTS, &path("/a")).zxid;
+    let zxid = client.ask(&Op::Exists("/a".into())).zxid;
     let mut changed = whole.clone();
     changed[whole.len() / 2] ^= 1;
     let long = [&whole[..], b"more"].concat();
@@ -130,7 +123,7 @@ fn damaged_snapshot_changes_nothing() {
         assert!(answer.status == 400 && said.contains(error), "{answer:?}");
         assert!(said.contains("nothing has changed"), "{said}");
     }
-    assert_eq!(client.call(op::EXISTS, &path("/a")).zxid, zxid);
+    assert_eq!(client.ask(&Op::Exists("/a".into())).zxid, zxid);
     assert_no_leftover(running.dir.path());
     assert_eq!(counts(&restore(address, &whole)), [1, 0, 0, 0]);
 }
@@ -142,8 +135,8 @@ fn restores_are_limited_after_a_success() {
         config.admin.rate_limit_interval = 1_000_000;
     });
     let empty = snapshot(address);
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"", PERSISTENT);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"");
     assert_eq!(restore(address, b"x").status, 400);
     assert_eq!(counts(&restore(address, &empty)), [0, 0, 1, 0]);
     assert_eq!(restore(address, &empty).status, 429);
@@ -166,16 +159,16 @@ fn leader_restores_a_snapshot_on_all_members() {
     let leader = members.leader();
     let follower = members.all().find(|number| *number != leader).unwrap();
     let admin = |members: &Members, number| members.server(number).admin_address().unwrap();
-    let mut client = Client::new(members.address(follower), 30_000);
-    client.create("/a", b"before", PERSISTENT);
+    let mut client = Session::new(members.address(follower), 30_000);
+    client.create("/a", b"before");
     let snapshot = snapshot(admin(&members, follower));
-    client.call(op::SET_DATA, &set_data("/a", b"after"));
+    client.ask(&Op::set("/a", b"after", -1));
 
     let refused = restore(admin(&members, follower), &snapshot);
     let json: Value = refused.json();
     assert_eq!((refused.status, &json["leader_id"]), (409, &leader.into()), "{json}");
     assert_eq!(counts(&restore(admin(&members, leader), &snapshot)), [0, 1, 0, 0]);
-    client.call(op::SYNC, &path("/a")[..6]);
+    client.ask(&Op::Sync("/a".into()));
     assert_eq!(data(&mut client, "/a"), Ok(b"before".to_vec()));
     assert_eq!(counts(&restore(admin(&members, follower), &snapshot)), [0; 4]);
 
@@ -185,8 +178,8 @@ fn leader_restores_a_snapshot_on_all_members() {
     members.start_all();
     members.leader();
     for number in members.all() {
-        let mut client = Client::new(members.address(number), 30_000);
-        client.call(op::SYNC, &path("/a")[..6]);
+        let mut client = Session::new(members.address(number), 30_000);
+        client.ask(&Op::Sync("/a".into()));
         assert_eq!(data(&mut client, "/a"), Ok(b"before".to_vec()));
     }
 }
@@ -194,15 +187,15 @@ fn leader_restores_a_snapshot_on_all_members() {
 #[test]
 fn holder_of_a_lock_stays_first_in_line() {
     let (running, address) = start_with_superuser();
-    let [mut holder, mut other] = [(); 2].map(|()| Client::new(running.address, 30_000));
-    holder.create("/taken", b"saved", PERSISTENT);
+    let [mut holder, mut other] = [(); 2].map(|()| Session::new(running.address, 30_000));
+    holder.create("/taken", b"saved");
     let snapshot = snapshot(address);
     delete(&mut holder, "/taken");
-    other.create("/taken", b"", EPHEMERAL);
-    holder.create("/app", b"", PERSISTENT);
-    holder.create("/app/lock", b"", PERSISTENT);
+    other.create_as("/taken", b"", Mode::Ephemeral);
+    holder.create("/app", b"");
+    holder.create("/app/lock", b"");
     sequential(&mut holder, "/app/lock/n-");
-    holder.create("/app/lock/n-", b"held", EPHEMERAL | SEQUENTIAL);
+    holder.create_as("/app/lock/n-", b"held", Mode::EphemeralSequential);
 
     let answer = restore(address, &snapshot);
     assert_eq!(counts(&answer), [1, 0, 2, 0]);
@@ -213,13 +206,13 @@ fn holder_of_a_lock_stays_first_in_line() {
     assert_eq!(data(&mut holder, "/app/lock/n-0000000001"), Ok(b"held".to_vec()));
     assert_eq!(sequential(&mut holder, "/app/lock/n-"), "/app/lock/n-0000000002");
     assert_eq!(data(&mut holder, "/taken"), Ok(b"saved".to_vec()));
-    assert!(other.frame().is_none(), "the session has ended");
+    assert!(other.message().is_none(), "the session has ended");
 }
 
 #[test]
 fn snapshot_beyond_the_memory_limit_changes_nothing() {
     let (source, address) = start_with_superuser();
-    Client::new(source.address, 30_000).create("/large", &vec![1; 900_000], PERSISTENT);
+    Session::new(source.address, 30_000).create("/large", &vec![1; 900_000]);
     let snapshot = snapshot(address);
     let (running, address) = crate::admin::start_with_port(|config| {
         config.auth.super_digest = Some(SUPER_DIGEST.into());
@@ -230,15 +223,15 @@ fn snapshot_beyond_the_memory_limit_changes_nothing() {
         answer.status == 507 && answer.json()["error"].to_string().contains("memory"),
         "{answer:?}"
     );
-    assert_eq!(data(&mut Client::new(running.address, 30_000), "/large"), Err(NO_NODE));
+    assert_eq!(data(&mut Session::new(running.address, 30_000), "/large"), Err(NO_NODE));
 }
 
 #[test]
 fn unknown_parameter_changes_nothing() {
     let (running, address) = start_with_superuser();
     let empty = snapshot(address);
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"", PERSISTENT);
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"");
     for query in [
         "dry_run=true",
         "dry_run",
@@ -277,10 +270,10 @@ fn copy_until(from: &Path, to: &Path, text: &[u8]) {
 #[test]
 fn crash_during_a_restore_stops_writes_until_an_operator_decides() {
     let (source, address) = start_with_superuser();
-    Client::new(source.address, 30_000).create("/saved", b"", PERSISTENT);
+    Session::new(source.address, 30_000).create("/saved", b"");
     let snapshot = snapshot(address);
     let (crashed, address) = start_with_superuser();
-    Client::new(crashed.address, 30_000).create("/later", b"", PERSISTENT);
+    Session::new(crashed.address, 30_000).create("/later", b"");
     assert_eq!(counts(&restore(address, &snapshot)), [1, 0, 1, 0]);
     let Running { server, dir, .. } = crashed;
     server.stop();
@@ -290,22 +283,22 @@ fn crash_during_a_restore_stops_writes_until_an_operator_decides() {
             config.auth.super_digest = Some(SUPER_DIGEST.into());
             copy_until(dir.path(), &config.data_dir, lost.as_bytes());
         });
-        let mut client = Client::new(running.address, 30_000);
-        let write = create("/new", b"", PERSISTENT);
-        assert_eq!(client.call(op::CREATE, &write).err, NOT_READ_ONLY);
+        let mut client = Session::new(running.address, 30_000);
+        let write = Op::create("/new", b"");
+        assert_eq!(client.ask(&write).err, NOT_READ_ONLY);
         assert!(
             data(&mut client, "/zookeeper/zebu-restore")
                 .unwrap()
                 .ends_with(b"interrupted")
         );
         assert_eq!(restore(address, b"damaged").status, 400);
-        assert_eq!(client.call(op::CREATE, &write).err, NOT_READ_ONLY);
+        assert_eq!(client.ask(&write).err, NOT_READ_ONLY);
         let answer = match abandons {
             true => ask(address, "POST /commands/restore?abandon=true", SUPER),
             false => restore(address, &snapshot),
         };
         assert_eq!(answer.status, 200, "{answer:?}");
-        assert_eq!(client.call(op::CREATE, &write).err, 0);
+        assert_eq!(client.ask(&write).err, 0);
         assert_eq!(data(&mut client, "/saved").is_ok(), !abandons);
         assert_eq!(data(&mut client, "/zookeeper/zebu-restore"), Err(NO_NODE));
     }

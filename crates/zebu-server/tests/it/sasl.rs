@@ -5,11 +5,10 @@ use std::time::{Duration, Instant};
 
 use zebu_sasl::{ClientLogin, ClientStep, Mechanism, Service};
 use zebu_server::Config;
+use zebu_testkit::client::{Acl, Answer, Mode, Op, Reply, Session};
 
-use crate::support::{Client, Reply, buffer, op, path, set_data, string};
 use crate::{Running, start};
 
-const SASL: i32 = 102;
 const AUTH_FAILED: i32 = -115;
 const REQUIRES_SASL: i32 = -124;
 const INVALID_ACL: i32 = -114;
@@ -39,8 +38,8 @@ pub(crate) fn with_file_of_users(config: &mut Config) {
     config.sasl.acl_scheme = true;
 }
 
-fn client(running: &Running) -> Client {
-    Client::new(running.address, 10_000)
+fn client(running: &Running) -> Session {
+    Session::new(running.address, 10_000)
 }
 
 /// Returns the token from a successful reply. A null buffer counts as an empty token.
@@ -50,11 +49,11 @@ fn token(reply: &Reply) -> Vec<u8> {
 }
 
 /// Authenticates as a user with DIGEST-MD5. Returns the reply to the client's last token.
-pub(crate) fn log_in(client: &mut Client, user: &str, password: &str) -> Reply {
+pub(crate) fn log_in(client: &mut Session, user: &str, password: &str) -> Reply {
     log_in_by(Mechanism::DigestMd5, client, user, password)
 }
 
-fn log_in_by(mechanism: Mechanism, client: &mut Client, user: &str, password: &str) -> Reply {
+fn log_in_by(mechanism: Mechanism, client: &mut Session, user: &str, password: &str) -> Reply {
     let login = ClientLogin::with_password(Service::Clients, user, password.into()).with_mechanism(mechanism);
     let mut exchange = login.exchange("").unwrap();
     let mut last = None;
@@ -63,7 +62,7 @@ fn log_in_by(mechanism: Mechanism, client: &mut Client, user: &str, password: &s
         let ClientStep::Send(next) = exchange.step(&received).unwrap() else {
             return last.expect("the server replies before the client is done");
         };
-        let reply = client.call(SASL, &buffer(&next));
+        let reply = client.ask(&Op::Sasl(Some(next)));
         if reply.err != 0 || reply.body == NULL {
             return reply;
         }
@@ -71,33 +70,25 @@ fn log_in_by(mechanism: Mechanism, client: &mut Client, user: &str, password: &s
     }
 }
 
-/// Returns a client's identities as an encoded list of scheme and name pairs.
-fn who_am_i(client: &mut Client) -> Vec<u8> {
-    client.call(op::WHO_AM_I, b"").body
+fn who_am_i(client: &mut Session) -> Answer {
+    client.must(&Op::WhoAmI).unwrap()
 }
 
-fn identities(ids: &[(&str, &str)]) -> Vec<u8> {
-    let mut body = u32::try_from(ids.len()).unwrap().to_be_bytes().to_vec();
-    for (scheme, name) in ids {
-        body.extend(string(scheme));
-        body.extend(string(name));
+fn identities(ids: &[(&str, &str)]) -> Answer {
+    Answer::Identities(ids.iter().map(|&(scheme, name)| (scheme.into(), name.into())).collect())
+}
+
+fn create_for(path: &str, scheme: &str, id: &str) -> Op {
+    Op::Create {
+        path: path.to_owned(),
+        data: Some(Vec::new()),
+        acl: vec![Acl::new(31, scheme, id)],
+        mode: Mode::Persistent,
     }
-    body
 }
 
-fn create_for(path: &str, scheme: &str, id: &str) -> Vec<u8> {
-    let mut body = string(path);
-    body.extend(buffer(b""));
-    body.extend(1i32.to_be_bytes());
-    body.extend(31i32.to_be_bytes());
-    body.extend(string(scheme));
-    body.extend(string(id));
-    body.extend(0i32.to_be_bytes());
-    body
-}
-
-fn get(client: &mut Client, name: &str) -> i32 {
-    client.call(op::GET_DATA, &[&string(name)[..], &[0]].concat()).err
+fn get(client: &mut Session, name: &str) -> i32 {
+    client.ask(&Op::Get(name.into())).err
 }
 
 #[test]
@@ -106,12 +97,9 @@ fn user_has_its_identity_and_the_rights_of_its_acls() {
     let mut bob = client(&running);
     assert!(log_in(&mut bob, "bob", "secret").body[4..].starts_with(b"rspauth="));
     assert_eq!(who_am_i(&mut bob), identities(&[("ip", "127.0.0.1"), ("sasl", "bob")]));
-    assert_eq!(bob.call(op::CREATE, &create_for("/own", "sasl", "bob")).err, 0);
-    assert_eq!(bob.call(op::CREATE, &create_for("/auth", "auth", "")).err, 0);
-    assert_eq!(
-        bob.call(op::CREATE, &create_for("/x", "sasl", "a@b@c")).err,
-        INVALID_ACL
-    );
+    assert_eq!(bob.ask(&create_for("/own", "sasl", "bob")).err, 0);
+    assert_eq!(bob.ask(&create_for("/auth", "auth", "")).err, 0);
+    assert_eq!(bob.ask(&create_for("/x", "sasl", "a@b@c")).err, INVALID_ACL);
 
     let mut eve = client(&running);
     log_in(&mut eve, "eve", "other");
@@ -157,10 +145,7 @@ fn acls_have_the_scheme_only_with_its_provider() {
     let mut bob = client(&running);
     log_in(&mut bob, "bob", "secret");
     assert_eq!(who_am_i(&mut bob), identities(&[("ip", "127.0.0.1"), ("sasl", "")]));
-    assert_eq!(
-        bob.call(op::CREATE, &create_for("/own", "sasl", "bob")).err,
-        INVALID_ACL
-    );
+    assert_eq!(bob.ask(&create_for("/own", "sasl", "bob")).err, INVALID_ACL);
 }
 
 #[test]
@@ -170,13 +155,13 @@ fn requests_between_the_tokens_are_served() {
     let login = ClientLogin::with_password(Service::Clients, "bob", "secret".into());
     let mut exchange = login.exchange("").unwrap();
     exchange.step(b"").unwrap();
-    let challenge = client.call(SASL, &buffer(b""));
-    assert_eq!(client.call(op::PING, b"").err, 0);
-    client.create("/between", b"", 0);
+    let challenge = client.ask(&Op::Sasl(Some(Vec::new())));
+    assert_eq!(client.ask(&Op::Ping).err, 0);
+    client.create("/between", b"");
     let ClientStep::Send(response) = exchange.step(&token(&challenge)).unwrap() else {
         panic!("the client has to answer");
     };
-    let last = client.call(SASL, &buffer(&response));
+    let last = client.ask(&Op::Sasl(Some(response)));
     assert_eq!(exchange.step(&token(&last)).unwrap(), ClientStep::Done);
 }
 
@@ -199,7 +184,7 @@ fn failed_logins_are_refused_alike() {
         }
         let mut twice = client(&running);
         log_in(&mut twice, "bob", "secret");
-        assert_eq!(twice.call(SASL, &buffer(b"")).err, expected);
+        assert_eq!(twice.ask(&Op::Sasl(Some(Vec::new()))).err, expected);
         assert_eq!(twice.reply(), None);
     }
 }
@@ -208,9 +193,9 @@ fn failed_logins_are_refused_alike() {
 fn refusal_is_delayed_although_another_reply_is_sent_meanwhile() {
     let running = with_users(|_| {});
     let mut client = client(&running);
-    client.call(SASL, &buffer(b""));
+    client.ask(&Op::Sasl(Some(Vec::new())));
     let began = Instant::now();
-    client.send_together(&[(op::SET_DATA, &set_data("/", b"x")), (SASL, &buffer(b"no response"))]);
+    client.send_together(&[Op::set("/", b"x", -1), Op::Sasl(Some(b"no response".to_vec()))]);
     let refusal = std::iter::from_fn(|| client.reply()).find(|reply| reply.err != 0);
     assert_eq!(refusal.unwrap().err, AUTH_FAILED);
     assert!(began.elapsed() >= Duration::from_millis(100));
@@ -229,16 +214,16 @@ fn failed_client_may_continue_if_the_setting_says_so() {
 fn server_without_users_replies_with_a_null_token() {
     let running = start(|_| {});
     let mut client = client(&running);
-    let reply = client.call(SASL, &buffer(b""));
+    let reply = client.ask(&Op::Sasl(Some(Vec::new())));
     assert_eq!((reply.err, reply.body), (0, NULL.to_vec()));
-    assert_eq!(client.call(op::PING, b"").err, 0);
+    assert_eq!(client.ask(&Op::Ping).err, 0);
 }
 
 #[test]
 fn null_token_closes_the_connection_without_a_reply() {
     for running in [with_users(|_| {}), start(|_| {})] {
         let mut client = client(&running);
-        client.send(SASL, &NULL);
+        client.send(&Op::Sasl(None));
         assert_eq!(client.reply(), None);
     }
 }
@@ -247,20 +232,16 @@ fn null_token_closes_the_connection_without_a_reply() {
 #[test]
 fn client_without_a_user_is_refused_if_sasl_is_enforced() {
     let running = with_users(|config| config.auth.enforced_schemes = Some(vec!["sasl".to_owned()]));
-    for (operation, body) in [
-        (op::PING, Vec::new()),
-        (op::CLOSE_SESSION, Vec::new()),
-        (op::SYNC, path("/")),
-    ] {
+    for operation in [Op::Ping, Op::Close, Op::Sync("/".into())] {
         let mut stranger = client(&running);
-        let reply = stranger.call(operation, &body);
+        let reply = stranger.ask(&operation);
         assert_eq!((reply.err, reply.body.len()), (REQUIRES_SASL, 0));
         assert_eq!(stranger.reply(), None);
     }
     let mut bob = client(&running);
     log_in(&mut bob, "bob", "secret");
-    assert_eq!(bob.call(op::PING, b"").err, 0);
-    assert_eq!(bob.call(op::CLOSE_SESSION, b"").err, 0);
+    assert_eq!(bob.ask(&Op::Ping).err, 0);
+    assert_eq!(bob.ask(&Op::Close).err, 0);
 }
 
 #[test]

@@ -7,8 +7,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use zebu_server::{Config, Server};
+use zebu_testkit::client::{Op, Reply, Session};
+use zebu_testkit::wait::until;
 
-use crate::support::{Client, Reply, op, set_data, until, watch};
 use crate::{Running, start};
 
 const CLIENTS: usize = 8;
@@ -40,14 +41,14 @@ fn zxids(dir: &Path, kind: &str) -> BTreeSet<u64> {
 /// Writes increasing numbers to a node until `end` is set. Returns the last acknowledged number.
 fn write(running: &Running, client: usize, end: &AtomicBool) -> u64 {
     let path = node_of(client);
-    let mut session = Client::new(running.address, 30_000);
-    session.create(&path, b"0", 0);
+    let mut session = Session::new(running.address, 30_000);
+    session.create(&path, b"0");
     let acknowledged = |reply: Option<Reply>| assert_eq!(reply.expect("a reply").err, 0);
     let mut written = 0;
     let mut on_the_way = 0;
     while !end.load(Ordering::Relaxed) {
         written += 1;
-        session.send(op::SET_DATA, &set_data(&path, written.to_string().as_bytes()));
+        session.send(&Op::set(&path, written.to_string(), -1));
         on_the_way += 1;
         if on_the_way == WINDOW {
             acknowledged(session.reply());
@@ -86,9 +87,9 @@ fn check(running: Running, enough: impl Fn(&Path) -> bool) {
     let Running { server, dir, .. } = running;
     server.stop();
     let server = Server::start(Config::for_test(dir.path())).unwrap();
-    let mut session = Client::new(server.client_address(), 30_000);
+    let mut session = Session::new(server.client_address(), 30_000);
     for (client, written) in last.iter().enumerate() {
-        let data = session.call(op::GET_DATA, &watch(&node_of(client))).body;
+        let data = session.ask(&Op::GetAndWatch(node_of(client))).body;
         let len = u32::from_be_bytes(data[..4].try_into().unwrap()) as usize;
         assert_eq!(data[4..4 + len], *written.to_string().as_bytes());
     }

@@ -11,10 +11,12 @@ use tokio::sync::oneshot;
 use tokio::task::{LocalSet, spawn_local};
 use zebu_server::Config;
 use zebu_server::config::Listen;
+use zebu_testkit::certificates::{Authority, Issued};
+use zebu_testkit::client::{Acl, Handshake, Mode, Op, Session};
+use zebu_testkit::socket::{connect, read_all, word};
+use zebu_testkit::wait::until;
 use zebu_tls::{ClientAuth, HostNames, Mismatch, TlsContext, TlsSettings, Use, Versions};
 
-use crate::support::certificates::{Authority, Issued};
-use crate::support::{self, Client, buffer, connect, op, path, read_all, set_data, string, until};
 use crate::{Running, start};
 
 /// A proxy that wraps plain-text client connections in TLS. Stops accepting connections when dropped.
@@ -53,8 +55,8 @@ impl Tunnel {
         Self { address, _end: end }
     }
 
-    pub(crate) fn client(&self) -> Client {
-        Client::new(self.address, 30_000)
+    pub(crate) fn client(&self) -> Session {
+        Session::new(self.address, 30_000)
     }
 }
 
@@ -107,18 +109,13 @@ impl Secured {
 
     fn assert_serves(&self) {
         assert_eq!(self.running.word("ruok"), "imok");
-        self.tunnel("somebody").client().call(op::EXISTS, &path("/"));
+        self.tunnel("somebody").client().ask(&Op::Exists("/".into()));
     }
 }
 
 /// Returns a connect request for a new session.
 fn connect_request() -> Vec<u8> {
-    let mut request = vec![0; 12];
-    request.extend(30_000i32.to_be_bytes());
-    request.extend([0; 8]);
-    request.extend(buffer(&[0; 16]));
-    request.push(0);
-    buffer(&request)
+    Handshake::new(30_000).frame()
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -129,11 +126,11 @@ fn text(bytes: &[u8]) -> String {
 fn secure_port_serves_requests_and_words_beside_the_plain_one() {
     let server = secured(|_| {});
     let alice = server.tunnel("alice");
-    alice.client().create("/a", b"from alice", 0);
-    let reply = Client::new(server.running.address, 30_000).call(op::GET_DATA, &path("/a"));
+    alice.client().create("/a", b"from alice");
+    let reply = Session::new(server.running.address, 30_000).ask(&Op::Get("/a".into()));
     assert!(text(&reply.body).contains("from alice"));
-    assert_eq!(support::word(alice.address, b"ruok"), "imok");
-    let configuration = support::word(alice.address, b"conf");
+    assert_eq!(word(alice.address, b"ruok"), "imok");
+    let configuration = word(alice.address, b"conf");
     assert!(configuration.contains(&format!("secureClientPort={}\n", server.port.port())));
 }
 
@@ -141,7 +138,7 @@ fn secure_port_serves_requests_and_words_beside_the_plain_one() {
 fn server_may_have_a_secure_port_only() {
     let server = secured(|config| config.client = None);
     assert_eq!(server.running.address, server.port);
-    server.tunnel("alice").client().create("/a", b"", 0);
+    server.tunnel("alice").client().create("/a", b"");
 }
 
 #[test]
@@ -152,13 +149,13 @@ fn one_port_takes_tls_and_plain_text() {
         config.client_tls.port_unification = true;
     });
     let alice = Tunnel::new(running.address, settings(&authority.issue("alice")));
-    alice.client().create("/a", b"", 0);
+    alice.client().create("/a", b"");
     assert_eq!(
-        Client::new(running.address, 30_000).call(op::EXISTS, &path("/a")).err,
+        Session::new(running.address, 30_000).ask(&Op::Exists("/a".into())).err,
         0
     );
     assert_eq!(running.word("ruok"), "imok");
-    assert_eq!(support::word(alice.address, b"ruok"), "imok");
+    assert_eq!(word(alice.address, b"ruok"), "imok");
     // The server must distinguish TLS from plain text even if the first bytes arrive one at a time.
     let mut slow = connect(running.address);
     for byte in b"ruok" {
@@ -174,50 +171,44 @@ fn old_and_new_versions_of_tls_are_served() {
         let mut settings = settings(&server.authority.issue("alice"));
         settings.versions = Versions { tls12: !tls13, tls13 };
         let path = if tls13 { "/new" } else { "/old" };
-        Tunnel::new(server.port, settings).client().create(path, b"", 0);
+        Tunnel::new(server.port, settings).client().create(path, b"");
     }
 }
 
-/// Returns the body of a create request for a node that only the certificate's owner may read.
-fn create_for(path: &str, subject: &str) -> Vec<u8> {
-    let mut body = string(path);
-    body.extend(buffer(b"secret"));
-    body.extend(1i32.to_be_bytes());
-    body.extend(31i32.to_be_bytes());
-    body.extend(string("x509"));
-    body.extend(string(subject));
-    body.extend(0i32.to_be_bytes());
-    body
+/// Returns a create request for a node that only the certificate's owner may read.
+fn create_for(path: &str, subject: &str) -> Op {
+    Op::Create {
+        path: path.to_owned(),
+        data: Some(b"secret".to_vec()),
+        acl: vec![Acl::new(31, "x509", subject)],
+        mode: Mode::Persistent,
+    }
 }
 
 #[test]
 fn subject_of_the_certificate_is_an_identity() {
     let server = secured(|config| config.auth.x509_super_user = Some("CN=root".to_owned()));
     let [mut alice, mut bob, mut root] = ["alice", "bob", "root"].map(|name| server.tunnel(name).client());
-    let who = text(&alice.call(op::WHO_AM_I, b"").body);
+    let who = text(&alice.ask(&Op::WhoAmI).body);
     assert!(
         who.contains("x509") && who.contains("CN=alice") && who.contains("127.0.0.1"),
         "{who}"
     );
-    assert_eq!(alice.call(op::CREATE, &create_for("/a", "CN=alice")).err, 0);
-    assert_eq!(alice.call(op::GET_DATA, &path("/a")).err, 0);
-    assert_eq!(bob.call(op::GET_DATA, &path("/a")).err, -102, "no permission");
-    assert_eq!(root.call(op::GET_DATA, &path("/a")).err, 0);
-    let mut plain = Client::new(server.running.address, 30_000);
-    assert_eq!(plain.call(op::GET_DATA, &path("/a")).err, -102);
-    assert_eq!(
-        alice.call(op::CREATE, &create_for("/b", "alice")).err,
-        -114,
-        "not a name"
-    );
+    assert_eq!(alice.ask(&create_for("/a", "CN=alice")).err, 0);
+    assert_eq!(alice.ask(&Op::Get("/a".into())).err, 0);
+    assert_eq!(bob.ask(&Op::Get("/a".into())).err, -102, "no permission");
+    assert_eq!(root.ask(&Op::Get("/a".into())).err, 0);
+    let mut plain = Session::new(server.running.address, 30_000);
+    assert_eq!(plain.ask(&Op::Get("/a".into())).err, -102);
+    assert_eq!(alice.ask(&create_for("/b", "alice")).err, -114, "not a name");
 }
 
 #[test]
 fn certificate_can_be_required_of_all_clients() {
     let server = secured(|config| config.auth.enforced_schemes = Some(vec!["x509".to_owned()]));
-    let mut plain = Client::new(server.running.address, 30_000);
-    assert_eq!(plain.call(op::EXISTS, &path("/")).err, -124, "no certificate");
-    assert_eq!(server.tunnel("alice").client().call(op::EXISTS, &path("/")).err, 0);
+    let mut plain = Session::new(server.running.address, 30_000);
+    assert_eq!(plain.ask(&Op::Exists("/".into())).err, -124, "no certificate");
+    assert_eq!(server.tunnel("alice").client().ask(&Op::Exists("/".into())).err, 0);
 }
 
 #[test]
@@ -249,7 +240,7 @@ fn certificate_is_optional_if_the_settings_say_so() {
     let mut settings = settings(&server.authority.issue("alice"));
     settings.key_store = None;
     let mut client = Tunnel::new(server.port, settings).client();
-    let who = text(&client.call(op::WHO_AM_I, b"").body);
+    let who = text(&client.ask(&Op::WhoAmI).body);
     assert!(!who.contains("x509"), "{who}");
 }
 
@@ -261,7 +252,7 @@ fn client_whose_certificate_names_another_host_is_refused_if_names_are_verified(
             of_clients: Mismatch::Refused,
         };
     });
-    server.tunnel("127.0.0.1").client().create("/a", b"", 0);
+    server.tunnel("127.0.0.1").client().create("/a", b"");
     let tunnel = server.tunnel("alice");
     let mut socket = connect(tunnel.address);
     let _ = socket.write_all(&connect_request());
@@ -312,7 +303,7 @@ fn unfinished_handshakes_disturb_nobody_and_are_limited() {
     });
     assert!(ends(&mut connect(server.port)), "the fourth is closed");
     assert!(server.running.word("mntr").contains("zk_tls_handshake_exceeded\t1\n"));
-    Client::new(server.running.address, 30_000).create("/a", b"", 0);
+    Session::new(server.running.address, 30_000).create("/a", b"");
 }
 
 #[test]
@@ -333,7 +324,7 @@ fn silent_connections_count_against_the_limit_of_their_address() {
         let tunnel = server.tunnel("alice");
         let address = if port_unification { port } else { tunnel.address };
         until("the places are free again", || {
-            Client::try_new(address, 30_000).is_some()
+            Session::try_new(address, 30_000).is_some()
         });
     }
 }
@@ -342,16 +333,16 @@ fn silent_connections_count_against_the_limit_of_their_address() {
 fn many_handshakes_at_once_all_succeed() {
     let server = secured(|_| {});
     let tunnel = server.tunnel("alice");
-    let mut plain = Client::new(server.running.address, 30_000);
+    let mut plain = Session::new(server.running.address, 30_000);
     thread::scope(|threads| {
         let connecting: Vec<_> = (0..8)
             .map(|_| threads.spawn(|| (0..25).map(|_| tunnel.client()).collect::<Vec<_>>()))
             .collect();
         for _ in 0..100 {
-            assert_eq!(plain.call(op::SET_DATA, &set_data("/", b"")).err, 0);
+            assert_eq!(plain.ask(&Op::set("/", b"", -1)).err, 0);
         }
         for client in connecting.into_iter().flat_map(|thread| thread.join().unwrap()) {
-            assert_ne!(client.session, 0);
+            assert_ne!(client.id(), 0);
         }
     });
 }
@@ -362,13 +353,12 @@ fn slow_reader_receives_large_replies_whole_and_in_order() {
     let server = secured(|_| {});
     let mut client = server.tunnel("alice").client();
     let data: Vec<u8> = (0..900_000u32).map(|number| number.to_le_bytes()[0]).collect();
-    client.create("/large", &data, 0);
-    let body = path("/large");
-    let xids = client.send_together(&vec![(op::GET_DATA, &body[..]); READS]);
+    client.create("/large", &data);
+    let xids = client.send_together(&vec![Op::Get("/large".into()); READS]);
     // 36 MB of replies is more than the buffers between server and client can hold, so the server has to wait for this
     // client to read.
     let mut other = server.tunnel("bob").client();
-    other.create("/small", b"", 0);
+    other.create("/small", b"");
     for xid in xids {
         let reply = client.reply().unwrap();
         assert_eq!((reply.xid, reply.err), (xid, 0));
@@ -380,10 +370,10 @@ fn slow_reader_receives_large_replies_whole_and_in_order() {
 fn events_reach_a_client_that_sends_nothing() {
     let server = secured(|_| {});
     let mut watcher = server.tunnel("alice").client();
-    watcher.call(op::EXISTS, &support::watch("/a"));
-    Client::new(server.running.address, 30_000).create("/a", b"", 0);
-    let event = watcher.frame().unwrap();
-    assert_eq!(event[..4], (-1i32).to_be_bytes());
+    watcher.ask(&Op::ExistsAndWatch("/a".into()));
+    Session::new(server.running.address, 30_000).create("/a", b"");
+    let event = watcher.message().unwrap();
+    assert_eq!(event.xid, -1);
 }
 
 #[test]
@@ -391,10 +381,8 @@ fn stopped_server_answers_accepted_requests_and_ends_connections() {
     let server = secured(|_| {});
     let mut client = server.tunnel("alice").client();
     let _half = connect(server.port);
-    client.create("/a", b"", 0);
-    let xids: Vec<_> = (0..50)
-        .map(|_| client.send(op::SET_DATA, &set_data("/a", b"x")))
-        .collect();
+    client.create("/a", b"");
+    let xids: Vec<_> = (0..50).map(|_| client.send(&Op::set("/a", b"x", -1))).collect();
     assert_eq!(client.reply().unwrap().xid, xids[0]);
     server.running.server.request_stop();
     server.running.server.wait().unwrap();

@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::net::TcpStream;
+use std::net::{Shutdown, SocketAddr};
 
 use zebu_server::config::FourLetterWords;
+use zebu_testkit::client::{Handshake, Mode, Op, Session};
+use zebu_testkit::socket::{connect, read_all, word};
+use zebu_testkit::wait::until;
 
-use crate::support::{self, Client, half_closed_word, op, string, until, watch, word};
 use crate::{Running, start, template};
 
 /// A recorded reply from Java ZooKeeper 3.9.5, with placeholders for the variable parts.
@@ -30,31 +33,33 @@ fn start_as_recorded() -> Running {
 /// The clients that were connected when the Java server's replies were recorded: two with sessions, and one that sends
 /// nothing.
 struct Scenario {
-    a: Client,
-    b: Client,
+    a: Session,
+    b: Session,
     silent: TcpStream,
     names: BTreeMap<&'static str, String>,
 }
 
 fn scenario(running: &Running) -> Scenario {
-    let mut a = Client::new(running.address, 30_000);
-    let mut b = Client::new(running.address, 20_000);
-    a.create("/p", b"hello", 0);
-    a.create("/p/c1", b"", 0);
-    a.create("/eph", b"e", 1);
-    a.create("/p/e2", b"", 1);
-    b.create("/ephb", b"", 1);
-    a.call(op::GET_DATA, &watch("/p"));
-    a.call(op::EXISTS, &watch("/missing"));
-    a.call(op::GET_CHILDREN, &watch("/"));
-    b.call(op::GET_DATA, &watch("/p"));
-    let recursive = [&string("/p")[..], &1i32.to_be_bytes()].concat();
-    b.call(op::ADD_WATCH, &recursive);
-    b.call(op::PING, b"");
-    let silent = support::connect(running.address);
+    let mut a = Session::new(running.address, 30_000);
+    let mut b = Session::new(running.address, 20_000);
+    a.create("/p", b"hello");
+    a.create("/p/c1", b"");
+    a.create_as("/eph", b"e", Mode::Ephemeral);
+    a.create_as("/p/e2", b"", Mode::Ephemeral);
+    b.create_as("/ephb", b"", Mode::Ephemeral);
+    a.ask(&Op::GetAndWatch("/p".into()));
+    a.ask(&Op::ExistsAndWatch("/missing".into()));
+    a.ask(&Op::ChildrenAndWatch("/".into()).without_stat());
+    b.ask(&Op::GetAndWatch("/p".into()));
+    b.ask(&Op::AddWatch {
+        path: "/p".into(),
+        is_recursive: true,
+    });
+    b.ask(&Op::Ping);
+    let silent = connect(running.address);
     let names = BTreeMap::from([
-        ("session A", format!("0x{:x}", a.session)),
-        ("session B", format!("0x{:x}", b.session)),
+        ("session A", format!("0x{:x}", a.id())),
+        ("session B", format!("0x{:x}", b.id())),
     ]);
     Scenario { a, b, silent, names }
 }
@@ -126,9 +131,9 @@ fn replies_with_clients_match_java() {
 #[test]
 fn hash_lists_the_digest_of_every_128th_transaction() {
     let running = start_as_recorded();
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     for _ in 0..400 {
-        client.send(op::SET_DATA, &support::set_data("/", b"x"));
+        client.send(&Op::set("/", b"x", -1));
     }
     for _ in 0..400 {
         assert_eq!(client.reply().unwrap().err, 0);
@@ -215,13 +220,13 @@ fn mntr_reports_the_values_of_the_scenario() {
     }
     // Java ZooKeeper reports exactly this byte count after receiving the same requests and the same four-letter word.
     assert_eq!(values["zk_bytes_received_count"], "499");
-    a.call(op::SET_DATA, &support::set_data("/p", b"x"));
-    let session = (b.session, b.password.clone());
+    a.ask(&Op::set("/p", b"x", -1));
+    let ticket = b.ticket();
     drop(b);
     until("the closed connection is counted", || {
         monitor()["zk_connection_drop_count"] == "1"
     });
-    let renewed = Client::with_session(running.address, 20_000, session.0, &session.1);
+    let renewed = Session::shake_hands(running.address, &Handshake::resume(ticket));
     assert!(renewed.is_some());
     let values = monitor();
     for (key, value) in [
@@ -253,11 +258,11 @@ fn mntr_reports_the_values_of_the_scenario() {
 #[test]
 fn received_and_sent_packets_are_counted() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    client.create("/a", b"", 0);
-    client.call(op::GET_DATA, &watch("/a"));
+    let mut client = Session::new(running.address, 30_000);
+    client.create("/a", b"");
+    client.ask(&Op::GetAndWatch("/a".into()));
     // For this request, the server sends two packets: the reply and the watch event.
-    client.call(op::SET_DATA, &support::set_data("/a", b"x"));
+    client.ask(&Op::set("/a", b"x", -1));
     let answer = running.word("srvr");
     assert!(answer.contains("\nReceived: 5\nSent: 5\n"), "{answer}");
     assert!(running.word("cons").contains("recved=4,sent=5,"));
@@ -268,13 +273,12 @@ fn received_and_sent_packets_are_counted() {
 fn missed_events_are_counted() {
     const MISSED: i32 = 300;
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    let mut body = Vec::from(0_i64.to_be_bytes());
-    body.extend(MISSED.to_be_bytes());
-    for number in 0..MISSED {
-        body.extend(string(&format!("/missing-{number:03}")));
-    }
-    body.extend([0; 8]);
+    let mut client = Session::new(running.address, 30_000);
+    let watches = Op::SetWatches {
+        zxid: 0,
+        data: (0..MISSED).map(|number| format!("/missing-{number:03}")).collect(),
+        children: Vec::new(),
+    };
     running.word("srst");
     let monitor = || -> BTreeMap<String, i64> {
         let lines = running.word("mntr");
@@ -284,9 +288,9 @@ fn missed_events_are_counted() {
             .collect()
     };
     let before = monitor();
-    client.send(op::SET_WATCHES, &body);
+    client.send(&watches);
     for _ in 0..=MISSED {
-        client.frame().expect("an event or the reply");
+        client.message().expect("an event or the reply");
     }
     let after = monitor();
     let growth = |key: &str| after[key] - before[key];
@@ -347,11 +351,11 @@ fn a_half_closed_connection_receives_its_reply() {
 #[test]
 fn a_word_may_arrive_in_pieces() {
     let running = start(|_| {});
-    let mut socket = support::connect(running.address);
+    let mut socket = connect(running.address);
     for byte in b"srvr" {
         socket.write_all(&[*byte]).unwrap();
     }
-    assert!(support::read_all(&mut socket).starts_with("Zookeeper version: 3.9."));
+    assert!(read_all(&mut socket).starts_with("Zookeeper version: 3.9."));
 }
 
 #[test]
@@ -367,20 +371,20 @@ fn the_trace_mask_is_stored() {
 fn long_listings_are_complete() {
     const MANY: usize = 5000;
     let running = start(|_| {});
-    let mut owner = Client::new(running.address, 30_000);
+    let mut owner = Session::new(running.address, 30_000);
     for number in 0..1000 {
-        owner.send(op::CREATE, &support::create(&format!("/e{number:04}"), b"", 1));
+        owner.send(&Op::create_as(format!("/e{number:04}"), b"", Mode::Ephemeral));
     }
     for _ in 0..1000 {
         assert_eq!(owner.reply().unwrap().err, 0);
     }
     for number in 0..MANY {
-        owner.send(op::EXISTS, &watch(&format!("/watched/{number:05}")));
+        owner.send(&Op::ExistsAndWatch(format!("/watched/{number:05}")));
     }
     for _ in 0..MANY {
         assert_eq!(owner.reply().unwrap().err, -101);
     }
-    let others: Vec<Client> = (0..600).map(|_| Client::new(running.address, 30_000)).collect();
+    let others: Vec<Session> = (0..600).map(|_| Session::new(running.address, 30_000)).collect();
     let by_session = running.word("wchc");
     let paths: Vec<&str> = by_session
         .lines()
@@ -403,7 +407,7 @@ fn long_listings_are_complete() {
     let dump = running.word("dump");
     assert_eq!(dump.lines().filter(|line| line.starts_with("\t/e")).count(), 1000);
     for client in others.iter().chain([&owner]) {
-        let session = format!("0x{:x}", client.session);
+        let session = format!("0x{:x}", client.id());
         assert_eq!(dump.matches(&format!("\t{session}\n")).count(), 1, "as a session");
         assert_eq!(
             dump.matches(&format!("sessionId: {session}\n")).count(),
@@ -418,21 +422,21 @@ fn long_listings_are_complete() {
 #[test]
 fn a_long_unread_reply_does_not_delay_other_words() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let long = "x".repeat(1000);
     for number in 0..8000 {
-        client.send(op::EXISTS, &watch(&format!("/{number:04}{long}")));
+        client.send(&Op::ExistsAndWatch(format!("/{number:04}{long}")));
         assert_eq!(client.reply().unwrap().err, -101);
     }
     // Request an 8 MB reply and leave it unread. It does not fit in the socket buffers, so the server cannot finish
     // sending it.
-    let mut lazy = support::connect(running.address);
+    let mut lazy = connect(running.address);
     lazy.write_all(b"wchc").unwrap();
     for name in ["ruok", "srvr", "mntr", "stat", "cons"] {
         assert!(!running.word(name).is_empty(), "{name}");
     }
-    client.create("/a", b"", 0);
-    let answer = support::read_all(&mut lazy);
+    client.create("/a", b"");
+    let answer = read_all(&mut lazy);
     assert_eq!(answer.lines().filter(|line| line.starts_with('\t')).count(), 8000);
     assert!(answer.ends_with("\n\n"));
 }
@@ -440,18 +444,18 @@ fn a_long_unread_reply_does_not_delay_other_words() {
 #[test]
 fn clients_are_served_during_a_flood_of_words() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
+    let mut client = Session::new(running.address, 30_000);
     let mut sockets: Vec<(&[u8], TcpStream)> = Vec::new();
     for number in 0..400 {
         let words: [&[u8]; 8] = [b"mntr", b"cons", b"stat", b"dump", b"wchp", b"ruok", b"conf", b"crst"];
-        let mut socket = support::connect(running.address);
+        let mut socket = connect(running.address);
         let word = words[number % words.len()];
         socket.write_all(word).unwrap();
         sockets.push((word, socket));
     }
-    client.create("/a", b"", 0);
+    client.create("/a", b"");
     for (word, socket) in &mut sockets {
-        assert!(!support::read_all(socket).is_empty(), "{word:?}");
+        assert!(!read_all(socket).is_empty(), "{word:?}");
     }
 }
 
@@ -474,12 +478,20 @@ fn dirs_reports_the_sizes_of_the_directories() {
 #[test]
 fn paths_cannot_forge_lines_or_control_a_terminal() {
     let running = start(|_| {});
-    let mut client = Client::new(running.address, 30_000);
-    client.call(op::EXISTS, &watch("/ä\n\t0x1\u{1b}[2J"));
+    let mut client = Session::new(running.address, 30_000);
+    client.ask(&Op::ExistsAndWatch("/ä\n\t0x1\u{1b}[2J".into()));
     for name in ["wchc", "wchp"] {
         let answer = running.word(name);
         assert!(answer.contains("/ä\\u000a\\u00090x1\\u001b[2J\n"), "{answer:?}");
     }
-    client.create("/a\u{2028}b", b"", 1);
+    client.create_as("/a\u{2028}b", b"", Mode::Ephemeral);
     assert!(running.word("dump").contains("\t/a\\u2028b\n"));
+}
+
+/// Like [`word`], but shuts down the write half of the socket immediately, as netcat does.
+fn half_closed_word(address: SocketAddr, word: &[u8]) -> String {
+    let mut socket = connect(address);
+    socket.write_all(word).unwrap();
+    socket.shutdown(Shutdown::Write).unwrap();
+    read_all(&mut socket)
 }

@@ -3,12 +3,14 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::wait::until;
+
 use super::members::Members;
 use super::{code, exists};
-use crate::support::{Client, op, path, until};
 
 /// Connects a client to a member, and waits until a node exists there.
-fn wait_for(members: &Members, number: usize, node: &str) -> Client {
+fn wait_for(members: &Members, number: usize, node: &str) -> Session {
     let mut client = members.client(number, 30_000);
     until("the member shows the node", || exists(&mut client, node) == code::OK);
     client
@@ -32,7 +34,7 @@ fn a_restarted_member_receives_missed_transactions() {
     let leader = members.leader();
     let mut client = members.client(leader, 30_000);
     for number in 0..20 {
-        client.create(&format!("/n{number}"), b"x", 0);
+        client.create(&format!("/n{number}"), b"x");
     }
     members.run(away);
     members.leader();
@@ -46,7 +48,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     let mut client = members.client(leader, 30_000);
     // Write more transactions than the leader caches in memory for learners that need to catch up.
     for number in 0..700 {
-        client.create(&format!("/n{number}"), b"x", 0);
+        client.create(&format!("/n{number}"), b"x");
     }
     let away = members.other_than(leader);
     members.stop(away);
@@ -70,7 +72,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     // The member that has caught up must count toward a quorum, both in elections and for writes.
     let third = members.all().find(|number| ![leader, away].contains(number)).unwrap();
     members.stop(third);
-    client.create("/with-two", b"", 0);
+    client.create("/with-two", b"");
     members.stop(leader);
     members.stop(away);
     members.run(away);
@@ -87,11 +89,11 @@ fn an_observer_serves_committed_data_and_accepts_writes() {
     let leader = members.leader();
     assert_eq!(members.mode(4).as_deref(), Some("observer"));
     let mut client = members.client(4, 30_000);
-    client.create("/by-observer", b"x", 0);
+    client.create("/by-observer", b"x");
     assert_eq!(exists(&mut client, "/by-observer"), code::OK);
     let mut other = members.client(leader, 30_000);
-    other.create("/by-leader", b"x", 0);
-    assert_eq!(client.call(op::SYNC, &path("/")).err, code::OK);
+    other.create("/by-leader", b"x");
+    assert_eq!(client.ask(&Op::Sync("/".into())).err, code::OK);
     assert_eq!(exists(&mut client, "/by-leader"), code::OK);
     // The observer must find the leader again after a restart.
     members.stop(4);
@@ -106,7 +108,7 @@ fn members_count_elections_and_messages() {
     let members = Members::start(3, |_| {});
     let (leader, follower) = (members.leader(), members.follower());
     let mut client = members.client(leader, 60_000);
-    client.create("/n", b"x", 0);
+    client.create("/n", b"x");
     wait_for(&members, follower, "/n");
     let at_least_one = |number, keys: &[&str]| {
         for key in keys {
@@ -155,7 +157,7 @@ fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
         members.run(other);
     }
     let leader = members.leader();
-    members.client(leader, 30_000).create("/new", b"x", 0);
+    members.client(leader, 30_000).create("/new", b"x");
     members.run(forgotten);
     let started = Instant::now();
     while started.elapsed() < WATCHED {

@@ -1,8 +1,10 @@
 //! Tests ensembles whose members have nearly full disks.
 
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::wait::until;
+
 use super::members::Members;
 use super::{code, exists};
-use crate::support::{Client, create, op, until};
 
 /// Returns an ensemble of three servers. The servers in `full` require more free space than any disk has, so their
 /// disks count as nearly full.
@@ -20,7 +22,7 @@ fn leader_with_a_full_disk_makes_way_for_another_server() {
     let members = with_full_disks(&[3]);
     members.until_mode(3, "follower");
     let mut client = members.client(3, 30_000);
-    client.create("/a", b"", 0);
+    client.create("/a", b"");
     assert_eq!(exists(&mut client, "/a"), code::OK);
 }
 
@@ -34,8 +36,8 @@ fn ensemble_whose_disks_are_all_full_refuses_writes_and_serves_reads() {
         refused = members
             .all()
             .filter_map(|number| {
-                let mut client = Client::try_new(members.address(number), 30_000)?;
-                client.try_send(op::CREATE, &create("/a", b"", 0)).ok()?;
+                let mut client = Session::try_new(members.address(number), 30_000)?;
+                client.try_send(&Op::create("/a", b"")).ok()?;
                 (client.reply()?.err == code::NOT_READ_ONLY).then_some(client)
             })
             .collect();
@@ -43,6 +45,6 @@ fn ensemble_whose_disks_are_all_full_refuses_writes_and_serves_reads() {
     });
     for client in &mut refused {
         assert_eq!(exists(client, "/a"), code::NO_NODE);
-        assert_eq!(client.call(op::CLOSE_SESSION, b"").err, code::OK);
+        assert_eq!(client.ask(&Op::Close).err, code::OK);
     }
 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use zebu_proto::quorum::{ConfigVersion, LearnerInfo, LearnerMessage};
 use zebu_proto::{Epoch, SessionId, Sid, Xid, Zxid};
+use zebu_testkit::socket::connect;
 
 use super::exists;
 use super::members::Members;
-use crate::support::connect;
 
 /// Sends `bytes` and checks that the server closes the connection.
 pub(super) fn check_closed(address: SocketAddr, what: &str, bytes: &[u8]) {
@@ -33,14 +33,9 @@ pub(super) fn is_closed(socket: &mut TcpStream) -> bool {
 
 /// Returns pseudorandom bytes. Each call returns the same sequence.
 pub(super) fn noise(len: usize) -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let next = || {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        state.to_be_bytes()[1]
-    };
-    std::iter::repeat_with(next).take(len).collect()
+    let mut bytes = vec![0; len];
+    fastrand::Rng::with_seed(1).fill(&mut bytes);
+    bytes
 }
 
 /// Returns a learner packet header: the packet type, a zxid and the data length.
@@ -71,7 +66,7 @@ fn invalid_data_on_the_quorum_port_does_not_disturb_the_ensemble() {
             .to_owned();
         zxid[..zxid.len().saturating_sub(8)].to_owned()
     };
-    client.create("/before", b"", 0);
+    client.create("/before", b"");
     let before = epoch(&members);
     let request = LearnerMessage::Request {
         session: SessionId(7),
@@ -128,7 +123,7 @@ fn invalid_data_on_the_quorum_port_does_not_disturb_the_ensemble() {
             socket
         })
         .collect();
-    client.create("/after", b"", 0);
+    client.create("/after", b"");
     assert_eq!(exists(&mut client, "/after"), 0);
     assert_eq!(epoch(&members), before, "there must be no new election");
     drop((silent, slow, unfinished));
@@ -168,7 +163,7 @@ fn invalid_data_on_the_election_port_does_not_disturb_the_ensemble() {
         hello.extend(address);
         check_closed(port, "the server's own id", &hello);
     }
-    client.create("/after", b"", 0);
+    client.create("/after", b"");
     // The members must still be able to elect a leader.
     members.stop(leader);
     let next = members.leader();

@@ -1,14 +1,14 @@
 //! Tests local sessions, which are known to only one member until they become global.
 
 use zebu_server::Config;
+use zebu_testkit::client::{Mode, Op, Session};
+use zebu_testkit::wait::until;
 
 use super::members::Members;
-use super::{EMPTY_BODY, code, exists};
-use crate::support::{Client, create, op, path, set_data, until, watch};
+use super::{code, exists};
 
 const LONG_MS: i32 = 60_000;
 const SHORT_MS: i32 = 1000;
-const EPHEMERAL: i32 = 1;
 
 /// Starts three voters and an observer, all with local sessions.
 fn start(is_upgrading: bool) -> Members {
@@ -42,18 +42,18 @@ fn zxid(members: &Members, number: usize) -> String {
 fn every_member_creates_local_sessions_without_a_transaction() {
     let members = start(true);
     let before = zxid(&members, members.leader());
-    let mut clients: Vec<Client> = members.all().map(|number| members.client(number, LONG_MS)).collect();
+    let mut clients: Vec<Session> = members.all().map(|number| members.client(number, LONG_MS)).collect();
     for number in members.all() {
         until("the session is counted", || sessions(&members, number) == (0, 1));
     }
     assert_eq!(zxid(&members, members.leader()), before);
     for (client, number) in clients.iter_mut().zip(members.all()) {
         let node = format!("/{number}");
-        client.create(&node, b"", 0);
-        assert_eq!(client.call(op::SET_DATA, &set_data(&node, b"new")).err, code::OK);
-        let data = client.call(op::GET_DATA, &watch(&node));
+        client.create(&node, b"");
+        assert_eq!(client.ask(&Op::set(&node, b"new", -1)).err, code::OK);
+        let data = client.ask(&Op::GetAndWatch(node.clone()));
         assert_eq!(&data.body[..7], b"\0\0\0\x03new");
-        let session = format!("0x{:x}", client.session);
+        let session = format!("0x{:x}", client.id());
         let dump = members.word(number, "dump");
         let (local, global) = dump.split_once("Global Session").unwrap();
         assert!(
@@ -66,11 +66,11 @@ fn every_member_creates_local_sessions_without_a_transaction() {
             "{dump}"
         );
         assert!(members.word(number, "cons").contains(&format!("sid={session}")));
-        assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
+        assert_eq!(client.ask(&Op::WhoAmI).err, code::OK);
     }
     let before = zxid(&members, members.leader());
     for (client, number) in clients.iter_mut().zip(members.all()) {
-        assert_eq!(client.call(op::CLOSE_SESSION, EMPTY_BODY).err, code::OK);
+        assert_eq!(client.ask(&Op::Close).err, code::OK);
         assert_eq!(client.reply(), None);
         until("the session is closed", || sessions(&members, number) == (0, 0));
     }
@@ -84,19 +84,19 @@ fn the_first_ephemeral_node_makes_a_session_global() {
         let mut client = members.client(number, LONG_MS);
         let node = format!("/e{number}");
         if number % 2 == 0 {
-            client.create(&node, b"", EPHEMERAL);
+            client.create_as(&node, b"", Mode::Ephemeral);
         } else {
-            let reply = client.call(op::MULTI, &multi_create(&node, EPHEMERAL));
+            let reply = client.ask(&ephemeral_in_multi(&node));
             assert_eq!(reply.err, code::OK);
         }
         until("the session is global", || sessions(&members, number) == (1, 0));
         let other = members.other_than(number);
-        let mut moved = client.renew(members.address(other)).unwrap();
-        assert_eq!(moved.session, client.session);
+        let mut moved = client.resume(members.address(other)).unwrap();
+        assert_eq!(moved.id(), client.id());
         // Send a sync first, because the other member may not have applied the last transactions yet.
-        assert_eq!(moved.call(op::SYNC, &path("/")).err, code::OK);
+        assert_eq!(moved.ask(&Op::Sync("/".into())).err, code::OK);
         assert_eq!(exists(&mut moved, &node), code::OK);
-        assert_eq!(moved.call(op::CLOSE_SESSION, EMPTY_BODY).err, code::OK);
+        assert_eq!(moved.ask(&Op::Close).err, code::OK);
         for number in members.all() {
             until("the session has ended on all members", || {
                 sessions(&members, number) == (0, 0)
@@ -111,11 +111,11 @@ fn without_upgrading_a_local_session_cannot_create_ephemeral_nodes() {
     for number in members.all() {
         let mut client = members.client(number, LONG_MS);
         let node = format!("/e{number}");
-        let refused = client.call(op::CREATE, &create(&node, b"", EPHEMERAL));
+        let refused = client.ask(&Op::create_as(&node, b"", Mode::Ephemeral));
         assert_eq!(refused.err, code::EPHEMERAL_ON_LOCAL_SESSION);
-        let refused = client.call(op::MULTI, &multi_create(&node, EPHEMERAL));
+        let refused = client.ask(&ephemeral_in_multi(&node));
         assert_eq!(refused.err, code::EPHEMERAL_ON_LOCAL_SESSION);
-        client.create(&node, b"", 0);
+        client.create(&node, b"");
     }
 }
 
@@ -124,21 +124,20 @@ fn a_local_session_can_be_resumed_and_expires_on_its_own_member() {
     let members = start(true);
     for number in members.all() {
         let old = members.client(number, LONG_MS);
-        let mut new = old.renew(members.address(number)).unwrap();
-        assert_eq!(new.session, old.session);
-        let elsewhere = old.renew(members.address(members.other_than(number))).unwrap();
-        assert_eq!(elsewhere.session, 0);
-        assert_eq!(new.call(op::EXISTS, &path("/")).err, code::OK);
+        let mut new = old.resume(members.address(number)).unwrap();
+        assert_eq!(new.id(), old.id());
+        let elsewhere = old.resume(members.address(members.other_than(number))).unwrap();
+        assert_eq!(elsewhere.id(), 0);
+        assert_eq!(new.ask(&Op::Exists("/".into())).err, code::OK);
         let mut silent = members.client(number, SHORT_MS);
-        assert_eq!(silent.frame(), None, "the session expires");
+        assert_eq!(silent.message(), None, "the session expires");
         until("the session is no longer counted", || {
             sessions(&members, number) == (0, 1)
         });
-        assert_eq!(silent.renew(members.address(number)).unwrap().session, 0);
+        assert_eq!(silent.resume(members.address(number)).unwrap().id(), 0);
     }
 }
 
-fn multi_create(node: &str, flags: i32) -> Vec<u8> {
-    let header = |kind: i32, done: bool| [&kind.to_be_bytes()[..], &[u8::from(done)], &(-1i32).to_be_bytes()].concat();
-    [header(op::CREATE, false), create(node, b"", flags), header(-1, true)].concat()
+fn ephemeral_in_multi(node: &str) -> Op {
+    Op::Multi(vec![Op::create_as(node, b"", Mode::Ephemeral)])
 }

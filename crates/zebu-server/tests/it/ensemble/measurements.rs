@@ -1,8 +1,10 @@
 //! Tests which latencies the members of an ensemble measure.
 
+use zebu_testkit::client::Op;
+use zebu_testkit::wait::until;
+
 use super::code;
 use super::members::Members;
-use crate::support::{op, set_data, until};
 
 #[test]
 fn each_member_measures_the_stages_that_its_transactions_pass() {
@@ -13,7 +15,7 @@ fn each_member_measures_the_stages_that_its_transactions_pass() {
     let (leader, follower) = (members.leader(), members.follower());
     let mut client = members.client(follower, 60_000);
     for number in 0..WRITES {
-        client.create(&format!("/app-{number}"), b"x", 0);
+        client.create(&format!("/app-{number}"), b"x");
     }
     let everywhere = [
         "propagation_latency",
@@ -73,7 +75,7 @@ fn each_member_measures_the_stages_that_its_transactions_pass() {
     );
     // The leader measures acknowledgement times only for every thousandth transaction.
     for _ in 0..1000 {
-        client.send(op::SET_DATA, &set_data("/app-0", b"y"));
+        client.send(&Op::set("/app-0", b"y", -1));
     }
     for _ in 0..1000 {
         assert_eq!(client.reply().unwrap().err, code::OK);

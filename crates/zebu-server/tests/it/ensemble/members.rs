@@ -9,9 +9,9 @@ use zebu_proto::Sid;
 use zebu_proto::quorum::{MemberAddress, QuorumConfig, Role};
 use zebu_server::config::{FourLetterWords, Listen, SystemProperties};
 use zebu_server::{Config, Server, StartError};
-
-use crate::support::ports::free_port;
-use crate::support::{self, Client, Handshake, until};
+use zebu_testkit::client::{Handshake, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::wait::until;
 
 /// Adjusts each member's configuration before the member starts.
 pub(crate) type Configure = Box<dyn Fn(&mut Config)>;
@@ -61,7 +61,7 @@ impl Members {
         let mut membership = QuorumConfig::default();
         let mut members = Vec::new();
         for number in 1..=voters + observers {
-            let (quorum, election, client) = (free_port(), free_port(), free_port());
+            let (quorum, election, client) = (free_port().unwrap(), free_port().unwrap(), free_port().unwrap());
             let part = if number > voters { ":observer" } else { "" };
             let line = format!("{}:{quorum}:{election}{part}", host(number));
             membership.add(&format!("server.{number}"), &line).unwrap();
@@ -230,10 +230,10 @@ impl Members {
     }
 
     /// Waits for the member to serve clients, then connects a client with a new session.
-    pub(crate) fn client(&self, number: usize, timeout_ms: i32) -> Client {
+    pub(crate) fn client(&self, number: usize, timeout_ms: i32) -> Session {
         let mut client = None;
         until(&format!("{number} serves a client"), || {
-            client = Client::shake_hands(self.address(number), &Handshake::new(timeout_ms));
+            client = Session::shake_hands(self.address(number), &Handshake::new(timeout_ms));
             client.is_some()
         });
         client.unwrap()
@@ -241,7 +241,7 @@ impl Members {
 
     /// Sends a four-letter word to the member, and returns the reply.
     pub(crate) fn word(&self, number: usize, word: &str) -> String {
-        support::word(self.address(number), word.as_bytes())
+        zebu_testkit::socket::word(self.address(number), word.as_bytes())
     }
 
     /// Returns the value of `key` in the member's `mntr` output. Pass `key` without the `zk_` prefix.

@@ -14,7 +14,7 @@ mod reconfiguration;
 mod sessions;
 mod settings;
 
-use crate::support::{Client, Handshake, op, path};
+use zebu_testkit::client::{Handshake, Op, Session};
 
 /// Error codes.
 mod code {
@@ -24,12 +24,9 @@ mod code {
     pub(super) const EPHEMERAL_ON_LOCAL_SESSION: i32 = -120;
 }
 
-/// An empty request body.
-const EMPTY_BODY: &[u8] = b"";
-
 /// Sends an exists request for a node, and returns the error code.
-fn exists(client: &mut Client, node: &str) -> i32 {
-    client.call(op::EXISTS, &path(node)).err
+fn exists(client: &mut Session, node: &str) -> i32 {
+    client.ask(&Op::Exists(node.into())).err
 }
 
 /// Returns a handshake that resumes a session. The password is computed from the session id.

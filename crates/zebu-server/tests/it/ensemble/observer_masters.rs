@@ -8,21 +8,22 @@ use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessa
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, SessionId, Sid, Xid, Zxid};
 use zebu_server::Config;
+use zebu_testkit::client::{Mode, Op, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::socket::connect;
+use zebu_testkit::wait::until;
 
 use super::hostile::{check_closed, head, info, noise};
 use super::members::Members;
 use super::{code, exists};
-use crate::support::ports::free_port;
-use crate::support::{Client, connect, op, path, until};
 
 const LONG_MS: i32 = 60_000;
-const EPHEMERAL: i32 = 1;
 /// The observer's server id. The three voters have lower ids.
 const OBSERVER: usize = 4;
 
 /// Starts one observer and three voters. The voters accept observers on a separate port.
 fn start(configure: impl Fn(&mut Config) + 'static) -> Members {
-    start_at(free_port(), configure)
+    start_at(free_port().unwrap(), configure)
 }
 
 fn start_at(port: u16, configure: impl Fn(&mut Config) + 'static) -> Members {
@@ -52,7 +53,7 @@ fn until_it_learns_from(members: &Members, number: usize) {
 }
 
 /// Waits until a node exists on the client's server.
-fn until_shown(client: &mut Client, node: &str) {
+fn until_shown(client: &mut Session, node: &str) {
     until("the observer shows the node", || exists(client, node) == code::OK);
 }
 
@@ -74,27 +75,24 @@ fn an_observer_learns_from_a_follower() {
     assert_eq!(observers(third).as_deref(), Some("0"));
 
     let mut client = members.client(OBSERVER, LONG_MS);
-    client.create("/by-observer", b"x", EPHEMERAL);
+    client.create_as("/by-observer", b"x", Mode::Ephemeral);
     assert_eq!(exists(&mut client, "/by-observer"), code::OK);
-    let mut others: Vec<Client> = [leader, master, third]
+    let mut others: Vec<Session> = [leader, master, third]
         .map(|number| members.client(number, LONG_MS))
         .into();
     for (index, other) in others.iter_mut().enumerate() {
-        assert_eq!(other.call(op::SYNC, &path("/")).err, code::OK);
+        assert_eq!(other.ask(&Op::Sync("/".into())).err, code::OK);
         assert_eq!(exists(other, "/by-observer"), code::OK);
         // The follower handles syncs both for its own clients and for the observer's, and must not mix them up.
         let node = format!("/n{index}");
-        other.create(&node, b"", 0);
-        assert_eq!(client.call(op::SYNC, &path("/")).err, code::OK);
+        other.create(&node, b"");
+        assert_eq!(client.ask(&Op::Sync("/".into())).err, code::OK);
         assert_eq!(exists(&mut client, &node), code::OK);
     }
-    assert_eq!(
-        client.call(op::CREATE, &crate::support::create("/n0", b"", 0)).err,
-        -110
-    );
-    assert_eq!(client.call(op::CLOSE_SESSION, b"").err, code::OK);
+    assert_eq!(client.ask(&Op::create("/n0", b"")).err, -110);
+    assert_eq!(client.ask(&Op::Close).err, code::OK);
     for other in &mut others {
-        assert_eq!(other.call(op::SYNC, &path("/")).err, code::OK);
+        assert_eq!(other.ask(&Op::Sync("/".into())).err, code::OK);
         assert_eq!(exists(other, "/by-observer"), code::NO_NODE);
     }
 }
@@ -105,7 +103,7 @@ fn an_observer_learns_from_a_follower() {
 fn many_clients_receive_their_own_replies() {
     let members = start(|_| {});
     let master = master(&members);
-    let mut clients: Vec<Client> = [OBSERVER, master]
+    let mut clients: Vec<Session> = [OBSERVER, master]
         .repeat(4)
         .into_iter()
         .map(|number| members.client(number, LONG_MS))
@@ -114,8 +112,8 @@ fn many_clients_receive_their_own_replies() {
         let mut xids = Vec::new();
         for (index, client) in clients.iter_mut().enumerate() {
             let node = format!("/r{round}-{index}");
-            let body = crate::support::create(&node, b"", 0);
-            xids.push(client.send_together(&[(op::SYNC, &path("/")), (op::CREATE, &body), (op::EXISTS, &path(&node))]));
+            let create = Op::create(&node, b"");
+            xids.push(client.send_together(&[Op::Sync("/".into()), create, Op::Exists(node.clone())]));
         }
         for (client, xids) in clients.iter_mut().zip(xids) {
             for xid in xids {
@@ -136,15 +134,15 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
         .find(|number| ![leader, master, OBSERVER].contains(number))
         .unwrap();
     let mut client = members.client(OBSERVER, SHORT_MS);
-    client.create("/mine", b"", EPHEMERAL);
+    client.create_as("/mine", b"", Mode::Ephemeral);
     let mut silent = members.client(OBSERVER, SHORT_MS);
-    silent.create("/silent", b"", EPHEMERAL);
+    silent.create_as("/silent", b"", Mode::Ephemeral);
     // The observer has two clients: one keeps pinging, and the other stays silent. Only the silent client's session
     // should expire. Since the leader decides when sessions expire, this tests that the follower relays the observer's
     // session activity to the leader.
     let mut witness = members.client(leader, LONG_MS);
     until("the other session expires", || {
-        client.call(op::PING, b"");
+        client.ask(&Op::Ping);
         exists(&mut witness, "/silent") == code::NO_NODE
     });
     assert_eq!(exists(&mut witness, "/mine"), code::OK);
@@ -152,20 +150,20 @@ fn sessions_of_an_observer_are_kept_alive_and_move() {
     for number in [master, OBSERVER, third, OBSERVER, leader, OBSERVER] {
         let mut back = None;
         until("the session is resumed elsewhere", || {
-            back = client.renew(members.address(number));
+            back = client.resume(members.address(number));
             back.is_some()
         });
         let mut back = back.unwrap();
-        assert_eq!(back.session, client.session);
-        back.create(&format!("/at-{number}-"), b"", 3);
+        assert_eq!(back.id(), client.id());
+        back.create_as(&format!("/at-{number}-"), b"", Mode::EphemeralSequential);
         assert_eq!(exists(&mut back, "/mine"), code::OK);
         client = back;
     }
     // The expired session cannot be resumed, because the leader has removed it.
     let refused = silent
-        .renew(members.address(OBSERVER))
+        .resume(members.address(OBSERVER))
         .expect("the client receives a response");
-    assert_eq!(refused.session, 0);
+    assert_eq!(refused.id(), 0);
 }
 
 #[test]
@@ -177,9 +175,9 @@ fn an_observer_switches_to_another_follower_or_else_to_the_leader() {
     let leader = members.leader();
     let first = master(&members);
     let mut client = members.client(leader, LONG_MS);
-    client.create("/first", b"", 0);
+    client.create("/first", b"");
     members.stop(first);
-    client.create("/second", b"", 0);
+    client.create("/second", b"");
     let third = members
         .all()
         .find(|number| ![leader, first, OBSERVER].contains(number))
@@ -198,7 +196,7 @@ fn an_observer_switches_to_another_follower_or_else_to_the_leader() {
     let leader = members.leader();
     until_it_learns_from(&members, leader);
     let mut client = members.client(leader, LONG_MS);
-    client.create("/third", b"", 0);
+    client.create("/third", b"");
     until_shown(&mut members.client(OBSERVER, LONG_MS), "/third");
 }
 
@@ -207,13 +205,13 @@ fn a_restarted_observer_receives_the_log_or_the_whole_tree_from_a_follower() {
     let mut members = start(|_| {});
     let leader = members.leader();
     let mut client = members.client(leader, LONG_MS);
-    client.create("/before", b"", 0);
+    client.create("/before", b"");
     until_shown(&mut members.client(OBSERVER, LONG_MS), "/before");
     for wiped in [false, true] {
         members.stop(OBSERVER);
         // Write more transactions than a follower caches in memory for observers that need to catch up.
         for number in 0..600 {
-            client.create(&format!("/{wiped}{number}"), b"x", 0);
+            client.create(&format!("/{wiped}{number}"), b"x");
         }
         if wiped {
             members.wipe(OBSERVER);
@@ -224,7 +222,7 @@ fn a_restarted_observer_receives_the_log_or_the_whole_tree_from_a_follower() {
         assert_eq!(exists(&mut observer, "/before"), code::OK);
         assert_eq!(exists(&mut observer, &format!("/{wiped}0")), code::OK);
         assert!(master(&members) != members.leader());
-        client.create(&format!("/{wiped}"), b"", 0);
+        client.create(&format!("/{wiped}"), b"");
         until_shown(&mut observer, &format!("/{wiped}"));
     }
     assert_eq!(members.value(OBSERVER, "digest_mismatches_count").as_deref(), Some("0"));
@@ -232,11 +230,11 @@ fn a_restarted_observer_receives_the_log_or_the_whole_tree_from_a_follower() {
 
 #[test]
 fn invalid_data_on_the_observer_port_does_not_disturb_the_ensemble() {
-    let port = free_port();
+    let port = free_port().unwrap();
     let members = start_at(port, |_| {});
     let master = master(&members);
     let mut client = members.client(OBSERVER, LONG_MS);
-    client.create("/before", b"", 0);
+    client.create("/before", b"");
     let address = SocketAddr::from((members.host(master), port));
     check_closed(address, "noise", &noise(5000));
     check_closed(address, "an impossible length", &head(16, i32::MAX));
@@ -253,7 +251,7 @@ fn invalid_data_on_the_observer_port_does_not_disturb_the_ensemble() {
     };
     let bytes = [following(9, last), ack.to_vec()].concat();
     check_closed(address, "the acknowledgement of a proposal", &bytes);
-    client.create("/after", b"", 0);
+    client.create("/after", b"");
     assert_eq!(self::master(&members), master);
 }
 
@@ -261,13 +259,13 @@ fn invalid_data_on_the_observer_port_does_not_disturb_the_ensemble() {
 /// invalid requests, and holds back the client's later requests until the result arrives.
 #[test]
 fn an_observer_receives_a_result_for_every_forwarded_request() {
-    let port = free_port();
+    let port = free_port().unwrap();
     let members = start_at(port, |_| {});
     let master = master(&members);
-    members.client(master, LONG_MS).create("/before", b"", 0);
+    members.client(master, LONG_MS).create("/before", b"");
     let mut socket = connect((members.host(master), port).into());
     socket.write_all(&following(9, last_zxid(&members, master))).unwrap();
-    let ops = [op::GET_DATA, 4711, -10, 13, 20];
+    let ops = [zebu_proto::OpCode::GetData.code(), 4711, -10, 13, 20];
     for (xid, op) in (1..).zip(ops) {
         socket.write_all(&request(xid, op)).unwrap();
     }
@@ -337,11 +335,11 @@ fn last_zxid(members: &Members, number: usize) -> Zxid {
 /// that serves this observer, and writes a newer value there. Only then does the observer forward the first write.
 #[test]
 fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
-    let port = free_port();
+    let port = free_port().unwrap();
     let members = start_at(port, |_| {});
     let master = master(&members);
     let mut witness = members.client(master, LONG_MS);
-    witness.create("/x", b"before", 0);
+    witness.create("/x", b"before");
     let mut observer = connect((members.host(master), port).into());
     observer.write_all(&following(9, last_zxid(&members, master))).unwrap();
     let session = SessionId(0x0900_0000_0000_0001);
@@ -361,20 +359,16 @@ fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
     observer.write_all(&forward(0, -10, &LONG_MS.to_be_bytes())).unwrap();
     let mut client = None;
     until("the session is resumed at the follower", || {
-        client = Client::shake_hands(members.address(master), &super::resume_handshake(session.0));
-        client.as_ref().is_some_and(|client| client.session == session.0)
+        client = Session::shake_hands(members.address(master), &super::resume_handshake(session.0));
+        client.as_ref().is_some_and(|client| client.id() == session.0)
     });
     let mut client = client.unwrap();
-    assert_eq!(
-        client.call(op::SET_DATA, &crate::support::set_data("/x", b"newer")).err,
-        code::OK
-    );
+    assert_eq!(client.ask(&Op::set("/x", b"newer", -1)).err, code::OK);
     // Only now does the observer forward the older write.
-    observer
-        .write_all(&forward(1, op::SET_DATA, &crate::support::set_data("/x", b"older")))
-        .unwrap();
+    let older = Op::set("/x", b"older", -1);
+    observer.write_all(&forward(1, older.number(), &older.body())).unwrap();
     std::thread::sleep(std::time::Duration::from_millis(500));
-    assert_eq!(witness.call(op::SYNC, &path("/")).err, code::OK);
-    let found = witness.call(op::GET_DATA, &path("/x")).body;
+    assert_eq!(witness.ask(&Op::Sync("/".into())).err, code::OK);
+    let found = witness.ask(&Op::Get("/x".into())).body;
     assert_eq!(std::str::from_utf8(&found[4..9]).unwrap(), "newer");
 }

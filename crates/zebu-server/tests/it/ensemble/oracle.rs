@@ -30,19 +30,19 @@ fn permit(oracles: &TempDir, number: usize, answer: &str) {
 fn a_follower_takes_over_when_its_oracle_permits_it() {
     let (mut members, oracles) = two("0");
     let (old, new) = (members.leader(), members.follower());
-    members.client(new, 30_000).create("/by-both", b"", 0);
+    members.client(new, 30_000).create("/by-both", b"");
     members.stop(old);
     permit(&oracles, new, "1\n");
     members.until_mode(new, "leader");
     let mut client = members.client(new, 30_000);
     assert_eq!(exists(&mut client, "/by-both"), code::OK);
-    client.create("/alone", b"", 0);
+    client.create("/alone", b"");
     members.run(old);
     members.until_mode(old, "follower");
     assert_eq!(exists(&mut members.client(old, 30_000), "/alone"), code::OK);
     // Withdraw the oracle's permission. Writes must still succeed, because the two servers together form a quorum.
     permit(&oracles, new, "0\n");
-    client.create("/by-both-again", b"", 0);
+    client.create("/by-both-again", b"");
 }
 
 #[test]
@@ -51,6 +51,6 @@ fn a_leader_continues_without_its_follower_when_its_oracle_permits_it() {
     let (leader, follower) = (members.leader(), members.follower());
     let mut client = members.client(leader, 30_000);
     members.stop(follower);
-    client.create("/alone", b"", 0);
+    client.create("/alone", b"");
     assert_eq!(members.mode(leader).as_deref(), Some("leader"));
 }

@@ -9,13 +9,15 @@ use std::thread::JoinHandle;
 
 use zebu_server::Config;
 use zebu_server::config::QuorumSasl;
+use zebu_testkit::certificates::{Authority, Issued};
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::ports::free_port;
+use zebu_testkit::socket::connect;
+use zebu_testkit::wait::until;
 use zebu_tls::{HostNames, Mismatch};
 
 use super::members::{Configure, Members};
 use super::{code, exists};
-use crate::support::certificates::{Authority, Issued};
-use crate::support::ports::free_port;
-use crate::support::{Client, connect, create, op, until};
 
 const LONG_MS: i32 = 60_000;
 
@@ -30,7 +32,7 @@ pub(super) fn encrypt(files: &Issued) -> impl Fn(&mut Config) + use<> {
 
 /// Creates a node through one member, and waits until it exists on another member.
 fn pass_a_write(members: &Members, from: usize, to: usize, node: &str) {
-    members.client(from, LONG_MS).create(node, b"x", 0);
+    members.client(from, LONG_MS).create(node, b"x");
     let mut reader = members.client(to, LONG_MS);
     until("the other member shows the node", || {
         exists(&mut reader, node) == code::OK
@@ -50,7 +52,7 @@ fn all_ports_between_servers_use_tls() {
     let authority = Authority::new();
     let files = authority.issue("127.0.0.1");
     let configure = encrypt(&files);
-    let port = free_port();
+    let port = free_port().unwrap();
     let mut members = Members::apart(3, 1, move |config| {
         configure(config);
         config.ensemble.observer_master_port = Some(port);
@@ -89,11 +91,11 @@ impl Writer {
             while !stopping.load(Ordering::Relaxed) {
                 let clients = addresses
                     .iter()
-                    .filter_map(|address| Client::try_new(*address, LONG_MS));
-                for mut client in clients.filter(|client| client.session != 0) {
+                    .filter_map(|address| Session::try_new(*address, LONG_MS));
+                for mut client in clients.filter(|client| client.id() != 0) {
                     while !stopping.load(Ordering::Relaxed) {
                         let name = format!("/w{}", names.next().unwrap());
-                        let is_sent = client.try_send(op::CREATE, &create(&name, b"", 0)).is_ok();
+                        let is_sent = client.try_send(&Op::create(&name, b"")).is_ok();
                         match client.reply().filter(|_| is_sent) {
                             Some(reply) => assert_eq!(reply.err, code::OK, "{name}"),
                             None => break,
@@ -131,7 +133,7 @@ fn change_under_writes(steps: Vec<Configure>) {
     assert!(acknowledged.len() > 100, "{} writes", acknowledged.len());
     for number in members.all() {
         let mut client = members.client(number, LONG_MS);
-        client.call(op::SYNC, &crate::support::string("/"));
+        client.ask(&Op::Sync("/".into()));
         for node in &acknowledged {
             assert_eq!(exists(&mut client, node), code::OK, "{node} at {number}");
         }
@@ -227,7 +229,7 @@ fn servers_authenticate_on_all_ports_with_tls_and_without() {
     for uses_tls in [false, true] {
         let authenticated = authenticate(jaas(dir.path(), "secret"), true, true);
         let encrypted = encrypt(&files);
-        let port = free_port();
+        let port = free_port().unwrap();
         let mut members = Members::apart(3, 1, move |config| {
             authenticated(config);
             config.ensemble.observer_master_port = Some(port);

@@ -5,9 +5,11 @@ use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use zebu_testkit::client::{Op, Reply, Session};
+use zebu_testkit::wait::until;
+
 use super::members::Members;
-use super::{EMPTY_BODY, code, exists};
-use crate::support::{self, Client, op, until};
+use super::{code, exists};
 
 const NEW_CONFIG_NO_QUORUM: i32 = -13;
 const RECONFIG_DISABLED: i32 = -123;
@@ -15,31 +17,29 @@ const BAD_VERSION: i32 = -103;
 const BAD_ARGUMENTS: i32 = -8;
 const NO_AUTH: i32 = -102;
 
-/// Encodes a reconfig request body: joining members, leaving members, the complete new member list, and the
+/// Returns a reconfig request: joining members, leaving members, the complete new member list, and the
 /// configuration version that the change is based on.
-fn change(joining: Option<&str>, leaving: Option<&str>, members: Option<&str>, version: i64) -> Vec<u8> {
-    let text = |text: Option<&str>| text.map_or_else(|| (-1i32).to_be_bytes().to_vec(), support::string);
-    [
-        text(joining),
-        text(leaving),
-        text(members),
-        version.to_be_bytes().to_vec(),
-    ]
-    .concat()
+fn change(joining: Option<&str>, leaving: Option<&str>, members: Option<&str>, version: i64) -> Op {
+    Op::Reconfig {
+        joining: joining.map(str::to_owned),
+        leaving: leaving.map(str::to_owned),
+        members: members.map(str::to_owned),
+        version,
+    }
 }
 
-fn reconfig(client: &mut Client, joining: Option<&str>, leaving: Option<&str>) -> support::Reply {
-    client.call(op::RECONFIG, &change(joining, leaving, None, -1))
+fn reconfig(client: &mut Session, joining: Option<&str>, leaving: Option<&str>) -> Reply {
+    client.ask(&change(joining, leaving, None, -1))
 }
 
 /// Returns the string at the start of a reply.
-fn text(reply: &support::Reply) -> String {
+fn text(reply: &Reply) -> String {
     let len = usize::try_from(i32::from_be_bytes(reply.body[..4].try_into().unwrap())).unwrap();
     String::from_utf8(reply.body[4..4 + len].to_vec()).unwrap()
 }
 
-fn config_of(client: &mut Client) -> String {
-    text(&client.call(op::GET_DATA, &support::path("/zookeeper/config")))
+fn config_of(client: &mut Session) -> String {
+    text(&client.ask(&Op::Get("/zookeeper/config".into())))
 }
 
 /// Stops the writer when dropped, so that a failing test does not hang.
@@ -74,18 +74,18 @@ fn an_ensemble_grows_and_replaces_its_leader_under_load() {
         let _end = End(&is_over);
         threads.spawn(|| {
             // Write with a client that switches to another server when its own server stops.
-            let mut client: Option<Client> = None;
+            let mut client: Option<Session> = None;
             for number in 0.. {
                 if is_over.load(Ordering::Relaxed) {
                     break;
                 }
                 let Some(connected) = &mut client else {
-                    client = Client::try_new(addresses[number % addresses.len()], 30_000);
+                    client = Session::try_new(addresses[number % addresses.len()], 30_000);
                     continue;
                 };
-                let body = support::create(&format!("/n{number}"), b"", 0);
-                let sent = connected.try_send(op::CREATE, &body);
-                match sent.ok().and_then(|()| connected.reply()) {
+                let request = Op::create(format!("/n{number}"), b"");
+                let sent = connected.try_send(&request);
+                match sent.ok().and_then(|_| connected.reply()) {
                     Some(reply) => {
                         assert_eq!(reply.err, code::OK);
                         acknowledged.lock().unwrap().push(number);
@@ -130,7 +130,7 @@ fn an_ensemble_grows_and_replaces_its_leader_under_load() {
         .collect::<Vec<_>>()
     {
         let mut client = members.client(number, 30_000);
-        client.call(op::SYNC, &support::path("/"));
+        client.ask(&Op::Sync("/".into()));
         for number in acknowledged.lock().unwrap().iter() {
             assert_eq!(exists(&mut client, &format!("/n{number}")), code::OK, "{number}");
         }
@@ -155,14 +155,14 @@ fn changed_roles_of_a_member_survive_a_restart() {
     let voter = members.line(follower);
     assert_eq!(reconfig(&mut client, Some(&voter), None).err, code::OK);
     members.until_mode(follower, "follower");
-    client.create("/a", b"", 0);
+    client.create("/a", b"");
 }
 
 #[test]
 fn a_joining_member_may_restart_before_it_is_added() {
     let mut members = three_of(4);
     let mut client = members.client(members.leader(), 30_000);
-    client.create("/a", b"", 0);
+    client.create("/a", b"");
     for _ in 0..2 {
         // Member 4 connects as a follower, although the ensemble's configuration does not include it yet.
         members.run(4);
@@ -189,11 +189,11 @@ fn all_members_are_replaced_at_once() {
         members.until_mode(number, "follower");
     }
     let mut client = members.client(1, 30_000);
-    client.create("/a", b"", 0);
+    client.create("/a", b"");
     let whole: Vec<_> = (4..=6).map(|number| members.line(number)).collect();
-    let body = change(None, None, Some(&whole.join(",")), -1);
+    let request = change(None, None, Some(&whole.join(",")), -1);
     // Accept a missing reply, because the leader may stop before it sends one.
-    client.send(op::RECONFIG, &body);
+    client.send(&request);
     assert!(client.reply().is_none_or(|reply| reply.err == code::OK));
     until("one of the new members leads", || {
         (4..=6).any(|number| members.mode(number).as_deref() == Some("leader"))
@@ -204,7 +204,7 @@ fn all_members_are_replaced_at_once() {
     members.leader();
     for number in 4..=6 {
         let mut client = members.client(number, 30_000);
-        client.create(&format!("/by{number}"), b"", 0);
+        client.create(&format!("/by{number}"), b"");
         assert_eq!(exists(&mut client, "/a"), code::OK);
     }
 }
@@ -219,17 +219,17 @@ fn a_server_moves_to_other_ports() {
     let mut client = members.client(members.leader(), 30_000);
     assert_eq!(reconfig(&mut client, Some(&line), None).err, code::OK);
     until("clients are served at the new port", || {
-        Client::try_new(new, 30_000).is_some()
+        Session::try_new(new, 30_000).is_some()
     });
     until("the old port is closed", || std::net::TcpStream::connect(old).is_err());
     members.stop(follower);
     members.run(follower);
     let mut moved = None;
     until("the restarted server uses the new port", || {
-        moved = Client::try_new(new, 30_000);
+        moved = Session::try_new(new, 30_000);
         moved.is_some()
     });
-    moved.unwrap().create("/a", b"", 0);
+    moved.unwrap().create("/a", b"");
 }
 
 #[test]
@@ -244,7 +244,7 @@ fn a_server_opens_its_new_client_port_once_the_port_is_free() {
     until("the old port is free", || std::net::TcpListener::bind(old).is_ok());
     drop(taken);
     until("clients are served at the new port", || {
-        Client::try_new(new, 30_000).is_some()
+        Session::try_new(new, 30_000).is_some()
     });
 }
 
@@ -267,7 +267,7 @@ fn one_server_grows_into_an_ensemble_and_shrinks_back() {
     for number in [2, 3] {
         members.stop(number);
     }
-    client.create("/alone-again", b"", 0);
+    client.create("/alone-again", b"");
     assert_eq!(reconfig(&mut client, None, Some("1")).err, BAD_ARGUMENTS);
 }
 
@@ -287,7 +287,7 @@ fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
     members.stop(4);
     let whole = [observer, members.line(5), members.line(6)].join(",");
     // Accept a missing reply, because the leader may stop before it sends one.
-    client.send(op::RECONFIG, &change(None, None, Some(&whole), -1));
+    client.send(&change(None, None, Some(&whole), -1));
     assert!(client.reply().is_none_or(|reply| reply.err == code::OK));
     until("one of the new members leads", || {
         [5, 6]
@@ -314,7 +314,7 @@ fn invalid_changes_are_refused() {
     assert_eq!(reconfig(&mut client, None, Some("3")).err, NO_AUTH);
     assert_eq!(reconfig(&mut client, None, Some("2,3")).err, BAD_ARGUMENTS);
     let wrong_version = change(None, Some("3"), None, 7);
-    assert_eq!(client.call(op::RECONFIG, &wrong_version).err, BAD_VERSION);
+    assert_eq!(client.ask(&wrong_version).err, BAD_VERSION);
     assert_eq!(
         reconfig(&mut client, Some("server.4=127.0.0.1:1:2"), None).err,
         BAD_ARGUMENTS
@@ -323,8 +323,8 @@ fn invalid_changes_are_refused() {
     let two_addresses = "server.4=127.0.0.1:1:2|127.0.0.1:3:4:observer;5";
     assert_eq!(reconfig(&mut client, Some(two_addresses), None).err, BAD_ARGUMENTS);
     // A refused configuration change must not be treated as still in progress, which would block later requests.
-    client.create("/a", b"", 0);
-    assert_eq!(client.call(op::WHO_AM_I, EMPTY_BODY).err, code::OK);
+    client.create("/a", b"");
+    assert_eq!(client.ask(&Op::WhoAmI).err, code::OK);
 }
 
 /// Starts four members. The last one is an observer that keeps new transactions only in memory (`syncEnabled=false`).
@@ -343,7 +343,7 @@ fn with_an_observer_that_writes_no_log() -> Members {
     let observer = members.line(4).replace(":participant", ":observer");
     assert_eq!(reconfig(&mut client, Some(&observer), None).err, code::OK);
     members.until_mode(4, "observer");
-    client.create("/in-memory", b"", 0);
+    client.create("/in-memory", b"");
     let has_it = |members: &Members| exists(&mut members.client(4, 30_000), "/in-memory") == code::OK;
     until("the observer has the node", || has_it(&members));
     members
@@ -390,7 +390,7 @@ fn an_observer_without_a_log_saves_its_tree_before_it_votes() {
     let mut client = members.client(members.leader(), 30_000);
     assert_eq!(reconfig(&mut client, Some(&members.line(4)), None).err, code::OK);
     members.until_votes(4);
-    members.client(4, 30_000).create("/after", b"", 0);
+    members.client(4, 30_000).create("/after", b"");
     has_all_on_disk(&mut members, &[1, 2, 3, 4]);
 }
 
@@ -407,6 +407,6 @@ fn an_observer_without_a_log_that_was_made_a_voter_offline_does_not_lead_with_un
     members.run(2);
     members.leader();
     members.until_votes(4);
-    members.client(4, 30_000).create("/after", b"", 0);
+    members.client(4, 30_000).create("/after", b"");
     has_all_on_disk(&mut members, &[1, 2, 4]);
 }

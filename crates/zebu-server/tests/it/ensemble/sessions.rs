@@ -5,24 +5,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use zebu_server::Config;
+use zebu_testkit::certificates::Authority;
+use zebu_testkit::client::{Handshake, Mode, Op, Session};
+use zebu_testkit::wait::until;
 
 use super::members::Members;
 use super::protected::encrypt;
 use super::{code, exists, resume_handshake};
-use crate::support::certificates::Authority;
-use crate::support::{Client, Handshake, create, op, path, set_data, until};
 
 /// Timeout for sessions that must not expire.
 const LONG_MS: i32 = 60_000;
 /// Timeout for sessions that are meant to expire. It is long enough for the client to send a few requests first.
 const SHORT_MS: i32 = 3000;
-const EPHEMERAL: i32 = 1;
 
 /// Resumes a session on a member as soon as that member is serving clients.
-fn resume(members: &Members, client: &Client, number: usize) -> Client {
+fn resume(members: &Members, client: &Session, number: usize) -> Session {
     let mut back = None;
     until("the session is resumed", || {
-        back = client.renew(members.address(number));
+        back = client.resume(members.address(number));
         back.is_some()
     });
     back.unwrap()
@@ -30,11 +30,11 @@ fn resume(members: &Members, client: &Client, number: usize) -> Client {
 
 /// Sends an exists request in a new session. Returns the error code, or `None` if there is no reply.
 fn try_exists(members: &Members, number: usize, node: &str) -> Option<i32> {
-    let mut witness = Client::shake_hands(members.address(number), &Handshake::new(LONG_MS))?;
-    witness.try_send(op::EXISTS, &path(node)).ok()?;
+    let mut witness = Session::shake_hands(members.address(number), &Handshake::new(LONG_MS))?;
+    witness.try_send(&Op::Exists(node.into())).ok()?;
     let err = witness.reply()?.err;
     // Close the session so that it does not linger on the server.
-    witness.try_send(op::CLOSE_SESSION, b"").ok()?;
+    witness.try_send(&Op::Close).ok()?;
     witness.reply()?;
     Some(err)
 }
@@ -46,8 +46,8 @@ fn a_leader_answers_a_sync_before_a_write_sent_with_it() {
     let members = Members::start(3, |_| {});
     let mut client = members.client(members.leader(), LONG_MS);
     for round in 0..50 {
-        let body = create(&format!("/n{round}"), b"", 0);
-        let xids = client.send_together(&[(op::SYNC, &path("/")), (op::CREATE, &body), (op::SYNC, &path("/"))]);
+        let create = Op::create(format!("/n{round}"), b"");
+        let xids = client.send_together(&[Op::Sync("/".into()), create, Op::Sync("/".into())]);
         for xid in xids {
             let reply = client.reply().unwrap();
             assert_eq!((reply.xid, reply.err), (xid, code::OK));
@@ -61,23 +61,23 @@ fn a_session_and_its_ephemeral_nodes_survive_the_leader() {
     let leader = members.leader();
     let follower = members.follower();
     let mut of_leader = members.client(leader, LONG_MS);
-    of_leader.create("/of-leader", b"", EPHEMERAL);
+    of_leader.create_as("/of-leader", b"", Mode::Ephemeral);
     let mut of_follower = members.client(follower, LONG_MS);
-    of_follower.create("/of-follower", b"", EPHEMERAL);
+    of_follower.create_as("/of-follower", b"", Mode::Ephemeral);
     members.stop(leader);
     assert_eq!(of_follower.reply(), None, "a server without a leader serves no clients");
     members.leader();
     let mut back = resume(&members, &of_leader, follower);
-    assert_eq!(back.session, of_leader.session);
+    assert_eq!(back.id(), of_leader.id());
     assert_eq!(exists(&mut back, "/of-leader"), code::OK);
     let other = members.other_than(follower);
     let mut moved = resume(&members, &of_follower, other);
-    assert_eq!(moved.session, of_follower.session);
-    moved.create("/after", b"", EPHEMERAL);
+    assert_eq!(moved.id(), of_follower.id());
+    moved.create_as("/after", b"", Mode::Ephemeral);
     assert_eq!(exists(&mut moved, "/of-follower"), code::OK);
     // Closing the resumed session must delete its ephemeral nodes, including the one created before it moved.
-    assert_eq!(moved.call(op::CLOSE_SESSION, b"").err, code::OK);
-    back.create("/last", b"", EPHEMERAL);
+    assert_eq!(moved.ask(&Op::Close).err, code::OK);
+    back.create_as("/last", b"", Mode::Ephemeral);
     assert_eq!(exists(&mut back, "/of-follower"), code::NO_NODE);
     assert_eq!(exists(&mut back, "/after"), code::NO_NODE);
 }
@@ -87,7 +87,7 @@ fn an_abandoned_session_expires_under_the_next_leader() {
     let mut members = Members::start(3, |_| {});
     let leader = members.leader();
     let mut silent = members.client(members.follower(), SHORT_MS);
-    silent.create("/ephemeral", b"", EPHEMERAL);
+    silent.create_as("/ephemeral", b"", Mode::Ephemeral);
     members.stop(leader);
     members.leader();
     for number in members.all().filter(|number| *number != leader) {
@@ -95,7 +95,7 @@ fn an_abandoned_session_expires_under_the_next_leader() {
             try_exists(&members, number, "/ephemeral") == Some(code::NO_NODE)
         });
         let refused = resume(&members, &silent, number);
-        assert_eq!((refused.session, refused.timeout_ms), (0, 0));
+        assert_eq!((refused.id(), refused.ticket().timeout_ms), (0, 0));
     }
 }
 
@@ -113,19 +113,19 @@ fn late_requests_from_the_previous_server_of_a_session_are_refused() {
         .enumerate()
     {
         let mut old = members.client(from, LONG_MS);
-        old.create(&format!("/before-{at}"), b"", EPHEMERAL);
-        let mut new = old.renew(members.address(to)).unwrap();
-        assert_eq!(new.session, old.session);
-        new.create(&format!("/new-{at}"), b"", 0);
+        old.create_as(&format!("/before-{at}"), b"", Mode::Ephemeral);
+        let mut new = old.resume(members.address(to)).unwrap();
+        assert_eq!(new.id(), old.id());
+        new.create(&format!("/new-{at}"), b"");
         let late = format!("/late-{at}");
         // Ignore errors, because the server may close the connection before the request is sent.
-        let _ = old.try_send(op::CREATE, &create(&late, b"", 0));
+        let _ = old.try_send(&Op::create(&late, b""));
         assert_eq!(
             old.reply(),
             None,
             "from {from} to {to}: the connection ends without a reply"
         );
-        new.create(&format!("/newer-{at}"), b"", 0);
+        new.create(&format!("/newer-{at}"), b"");
         assert_eq!(exists(&mut new, &late), code::NO_NODE);
         assert_eq!(exists(&mut new, &format!("/before-{at}")), code::OK);
     }
@@ -140,20 +140,19 @@ fn a_client_that_moves_quickly_between_members_receives_the_right_replies() {
     let mut members = Members::with_observers(3, 1, |_| {});
     members.start_all();
     members.leader();
-    let session = members.client(1, LONG_MS).session;
+    let session = members.client(1, LONG_MS).id();
     let mut answered = 0;
     // The client's previous connection. It stays open until the next one is established.
     let mut before = None;
     for at in 0..MOVES {
         // Visit all members in turn, and sometimes reconnect to the same one.
         let number = 1 + at * 4 / 5 % 4;
-        let Some(mut client) = Client::shake_hands(members.address(number), &resume_handshake(session)) else {
+        let Some(mut client) = Session::shake_hands(members.address(number), &resume_handshake(session)) else {
             continue;
         };
-        assert_eq!(client.session, session);
+        assert_eq!(client.id(), session);
         let nodes: Vec<String> = (0..REQUESTS).map(|request| format!("/{at}-{request}")).collect();
-        let requests: Vec<_> = nodes.iter().map(|node| create(node, b"", 0)).collect();
-        let requests: Vec<_> = requests.iter().map(|body| (op::CREATE, &body[..])).collect();
+        let requests: Vec<_> = nodes.iter().map(|node| Op::create(node, b"").without_stat()).collect();
         client.send_together(&requests);
         // On half of the connections, the client moves on to the next connection without reading all replies.
         let wanted = if at % 2 == 0 { REQUESTS } else { at % 3 };
@@ -176,9 +175,9 @@ fn a_late_request_is_refused_after_its_session_moved_to_the_leader_and_disconnec
     let members = Members::start(3, |_| {});
     let (leader, follower) = (members.leader(), members.follower());
     let mut old = members.client(follower, LONG_MS);
-    old.create("/before", b"", 0);
-    let mut new = old.renew(members.address(leader)).unwrap();
-    new.create("/new", b"", 0);
+    old.create("/before", b"");
+    let mut new = old.resume(members.address(leader)).unwrap();
+    new.create("/new", b"");
     let connections = || {
         members
             .word(leader, "cons")
@@ -188,7 +187,7 @@ fn a_late_request_is_refused_after_its_session_moved_to_the_leader_and_disconnec
     };
     drop(new);
     until("the leader has lost the connection", || connections() == 0);
-    old.send(op::CREATE, &create("/late", b"", 0));
+    old.send(&Op::create("/late", b""));
     assert_eq!(old.reply(), None);
     let mut witness = members.client(leader, LONG_MS);
     assert_eq!(exists(&mut witness, "/late"), code::NO_NODE);
@@ -205,17 +204,17 @@ fn every_member_refuses_wrong_passwords_and_unknown_sessions() {
         for password in [&[0; 16][..], &[], &[7; 5]] {
             let wrong = Handshake {
                 password: password.to_vec(),
-                ..resume_handshake(owner.session)
+                ..resume_handshake(owner.id())
             };
-            let mut refused = Client::shake_hands(address, &wrong).unwrap();
-            assert_eq!((refused.session, refused.timeout_ms), (0, 0));
-            assert_eq!(refused.password, [0; 16]);
-            assert_eq!(refused.frame(), None);
+            let mut refused = Session::shake_hands(address, &wrong).unwrap();
+            assert_eq!((refused.id(), refused.ticket().timeout_ms), (0, 0));
+            assert_eq!(refused.ticket().password, [0; 16]);
+            assert_eq!(refused.message(), None);
         }
-        let mut unknown = Client::shake_hands(address, &resume_handshake(4711)).unwrap();
-        assert_eq!((unknown.session, unknown.timeout_ms), (0, 0));
-        assert_eq!(unknown.frame(), None);
-        owner.create(&format!("/{number}"), b"", EPHEMERAL);
+        let mut unknown = Session::shake_hands(address, &resume_handshake(4711)).unwrap();
+        assert_eq!((unknown.id(), unknown.ticket().timeout_ms), (0, 0));
+        assert_eq!(unknown.message(), None);
+        owner.create_as(&format!("/{number}"), b"", Mode::Ephemeral);
     }
 }
 
@@ -231,10 +230,10 @@ fn requests_after_a_refused_write_of_a_moved_session_are_not_answered() {
         let mut client = members.client(here, 30_000);
         assert_eq!(exists(&mut client, "/"), code::OK);
         let moved = client
-            .renew(members.address(elsewhere))
+            .resume(members.address(elsewhere))
             .expect("the session is resumed");
-        let (write, read) = (set_data("/", b"late"), path("/"));
-        client.send_together(&[(op::SET_DATA, &write), (op::GET_DATA, &read), (op::GET_DATA, &read)]);
+        let (write, read) = (Op::set("/", b"late", -1), Op::Get("/".into()));
+        client.send_together(&[write, read.clone(), read]);
         assert!(
             client.reply().is_none(),
             "a request was answered after the refused write"
@@ -245,12 +244,12 @@ fn requests_after_a_refused_write_of_a_moved_session_are_not_answered() {
 
 /// Creates nodes until the connection is closed. Returns the path of the last node requested, whose creation was not
 /// acknowledged.
-fn write_until_the_end(mut client: Client, name: &str, answered: &AtomicUsize) -> String {
+fn write_until_the_end(mut client: Session, name: &str, answered: &AtomicUsize) -> String {
     let mut number = 0;
     loop {
         let node = format!("/{name}-{number}");
-        let sent = client.try_send(op::CREATE, &create(&node, b"", 0));
-        if sent.ok().and_then(|()| client.reply()).is_none() {
+        let sent = client.try_send(&Op::create(&node, b""));
+        if sent.ok().and_then(|_| client.reply()).is_none() {
             return node;
         }
         answered.fetch_add(1, Ordering::Relaxed);
@@ -283,7 +282,7 @@ fn check_last_reports(configure: impl Fn(&mut Config) + 'static) {
         let leader = members.leader();
         let follower = members.other_than(leader);
         let answered = AtomicUsize::new(0);
-        let clients: Vec<Client> = (0..CLIENTS).map(|_| members.client(follower, LONG_MS)).collect();
+        let clients: Vec<Session> = (0..CLIENTS).map(|_| members.client(follower, LONG_MS)).collect();
         let unanswered: Vec<String> = thread::scope(|scope| {
             let writers = clients.into_iter().enumerate().map(|(number, client)| {
                 let answered = &answered;
@@ -313,7 +312,7 @@ fn a_client_that_connects_during_an_election_waits_for_its_end() {
         members.stop(2);
         until("the remaining member has lost its leader", || members.mode(1).is_none());
         let address = members.address(1);
-        let client = thread::spawn(move || Client::shake_hands(address, &Handshake::new(30_000)));
+        let client = thread::spawn(move || Session::shake_hands(address, &Handshake::new(30_000)));
         members.run(2);
         members.leader();
         is_served = client.join().unwrap().is_some();
@@ -324,5 +323,5 @@ fn a_client_that_connects_during_an_election_waits_for_its_end() {
     assert!(is_served);
     members.stop(2);
     until("the remaining member has lost its leader", || members.mode(1).is_none());
-    assert!(Client::shake_hands(members.address(1), &Handshake::new(30_000)).is_none());
+    assert!(Session::shake_hands(members.address(1), &Handshake::new(30_000)).is_none());
 }

@@ -4,25 +4,27 @@ use std::net::TcpListener;
 use std::num::NonZeroU32;
 
 use zebu_proto::quorum::QuorumConfig;
+use zebu_testkit::client::{Handshake, Op, Session};
+use zebu_testkit::socket::connect;
+use zebu_testkit::wait::until;
 
 use super::hostile::is_closed;
 use super::members::Members;
 use super::{code, exists};
-use crate::support::{Client, Handshake, connect, op, path, until};
 
 const LONG_MS: i32 = 60_000;
 
 /// Connects a client to a member, and waits until a node exists there.
-fn until_shown(members: &Members, number: usize, node: &str) -> Client {
+fn until_shown(members: &Members, number: usize, node: &str) -> Session {
     let mut client = members.client(number, LONG_MS);
     until("the member shows the node", || exists(&mut client, node) == code::OK);
     client
 }
 
 /// Writes more transactions than a leader caches in memory for learners that need to catch up.
-fn write_much(client: &mut Client, part: &str) {
+fn write_much(client: &mut Session, part: &str) {
     for number in 0..600 {
-        client.create(&format!("/{part}{number}"), b"x", 0);
+        client.create(&format!("/{part}{number}"), b"x");
     }
 }
 
@@ -38,9 +40,9 @@ fn a_leader_can_be_configured_to_serve_no_clients() {
     let followers = followers(&members);
     let leader = members.all().find(|number| !followers.contains(number)).unwrap();
     let mut client = members.client(followers[0], LONG_MS);
-    client.create("/n", b"", 0);
-    assert_eq!(client.call(op::SYNC, &path("/")).err, code::OK);
-    let refused = Client::shake_hands(members.address(leader), &Handshake::new(LONG_MS));
+    client.create("/n", b"");
+    assert_eq!(client.ask(&Op::Sync("/".into())).err, code::OK);
+    let refused = Session::shake_hands(members.address(leader), &Handshake::new(LONG_MS));
     assert!(refused.is_none(), "the leader serves no clients");
     let answer = members.word(leader, "srvr");
     assert_eq!(
@@ -63,19 +65,19 @@ fn an_observer_can_be_configured_to_write_no_log() {
         assert!(!has_log(&members, OBSERVER), "{:?}", members.files(OBSERVER));
         // The observer keeps its tree only in memory, so after a restart it gets the tree from the leader.
         members.stop(OBSERVER);
-        client.create(&format!("/{part}"), b"", 0);
+        client.create(&format!("/{part}"), b"");
         members.run(OBSERVER);
         until_shown(&members, OBSERVER, &format!("/{part}"));
     }
     let mut by_observer = members.client(OBSERVER, LONG_MS);
-    by_observer.create("/by-observer", b"", 0);
+    by_observer.create("/by-observer", b"");
     assert_eq!(exists(&mut by_observer, "/a0"), code::OK);
     assert!(has_log(&members, leader), "only observers omit the log");
     // Force a new election. The observer must still have its data afterwards, and must serve clients again.
     members.stop(leader);
     members.leader();
     let mut survivor = until_shown(&members, OBSERVER, "/by-observer");
-    survivor.create("/after", b"", 0);
+    survivor.create("/after", b"");
     assert!(!has_log(&members, OBSERVER), "{:?}", members.files(OBSERVER));
     assert_eq!(members.value(OBSERVER, "digest_mismatches_count").as_deref(), Some("0"));
 }
@@ -87,7 +89,7 @@ fn the_log_size_limit_for_learners_is_configurable() {
         let leader = members.leader();
         let away = members.other_than(leader);
         let mut client = members.client(leader, LONG_MS);
-        client.create("/first", b"", 0);
+        client.create("/first", b"");
         until_shown(&members, away, "/first");
         members.stop(away);
         write_much(&mut client, "n");
@@ -110,7 +112,7 @@ fn the_number_of_transactions_in_memory_is_configurable() {
     let leader = members.leader();
     let away = members.other_than(leader);
     let mut client = members.client(leader, LONG_MS);
-    client.create("/first", b"", 0);
+    client.create("/first", b"");
     until_shown(&members, away, "/first");
     members.stop(away);
     write_much(&mut client, "n");
