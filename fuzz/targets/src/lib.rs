@@ -34,7 +34,6 @@ pub mod txn_record;
 mod authority;
 mod cursor;
 mod data_dir;
-mod request_bytes;
 
 /// A fuzz target.
 #[derive(Clone, Copy, Debug)]

@@ -4,7 +4,7 @@
 
 use std::fmt::Debug;
 
-use zebu_proto::client::{MultiHeader, ReplyHeader, WatchedEvent};
+use zebu_proto::client::{MultiHeader, ReplyHeader, WatchedEvent, response};
 use zebu_proto::jute::{DecodeError, Reader, Write};
 use zebu_proto::{AclList, Stat, StatPersisted};
 
@@ -20,6 +20,9 @@ pub fn run(frame: &[u8]) {
     assert_eq!(again, frame[..ReplyHeader::BYTES]);
     let body = reader.rest();
     check_event(body);
+    // These decoders have no encoders. They must not panic, nor allocate more than the input justifies.
+    let _ = (response::data(body), response::acl(body), response::children(body));
+    let _ = (response::identities(body), response::deletes(body));
     check(body, Stat::decode, Stat::encode);
     check(body, StatPersisted::decode, StatPersisted::encode);
     check(body, MultiHeader::decode, MultiHeader::encode);

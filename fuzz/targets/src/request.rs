@@ -4,8 +4,6 @@ use zebu_proto::OpCode;
 use zebu_proto::client::{Request, RequestHeader};
 use zebu_proto::jute::Reader;
 
-use crate::request_bytes::encode;
-
 /// A decoded header and record must survive a round trip.
 pub fn run(frame: &[u8]) {
     let mut reader = Reader::new(frame);
@@ -30,5 +28,16 @@ fn check(op: OpCode, body: &[u8]) {
     let again = encode(&request, op);
     let decoded = Request::decode(op, &again);
     assert_eq!(decoded.as_ref(), Ok(&request), "as {op:?}");
-    assert_eq!(encode(&request, op), again);
+    assert_eq!(Request::decode(request.op(), &request.to_vec()).as_ref(), Ok(&request));
+}
+
+/// Encodes the record of `request` for operation `op`. A client would choose the form of `setWatches` by its watches,
+/// but a server must accept both forms.
+pub(crate) fn encode(request: &Request<'_>, op: OpCode) -> Vec<u8> {
+    let mut out = Vec::new();
+    match request {
+        Request::SetWatches(watches) => watches.encode(op, &mut out),
+        _ => request.encode(&mut out),
+    }
+    out
 }

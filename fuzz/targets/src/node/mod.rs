@@ -13,7 +13,7 @@ use zebu_tree::Settings;
 use self::driver::{Driver, SentAs};
 use crate::cursor::Cursor;
 use crate::data_dir::{DataDir, contents, settings};
-use crate::request_bytes::encode;
+use crate::request::encode;
 
 /// Maximum number of steps in one run.
 const STEPS_MAX: usize = 200;

@@ -18,12 +18,14 @@ const NUMBERS: [u32; 12] = [
 
 /// Generates inputs. The same seed always produces the same sequence.
 pub(crate) struct Mutator {
-    state: u64,
+    random: fastrand::Rng,
 }
 
 impl Mutator {
-    pub(crate) const fn new(seed: u64) -> Self {
-        Self { state: seed }
+    pub(crate) fn new(seed: u64) -> Self {
+        Self {
+            random: fastrand::Rng::with_seed(seed),
+        }
     }
 
     /// Returns one of the inputs with one to eight random changes.
@@ -45,7 +47,7 @@ impl Mutator {
                 }
             }
             2 => {
-                let value = self.byte();
+                let value = self.random.u8(..);
                 if let Some(byte) = bytes.get_mut(at) {
                     *byte = value;
                 }
@@ -75,20 +77,7 @@ impl Mutator {
         from[self.below(from.len())]
     }
 
-    fn byte(&mut self) -> u8 {
-        self.next().to_be_bytes()[0]
-    }
-
     fn below(&mut self, bound: usize) -> usize {
-        usize::try_from(self.next() % bound as u64).unwrap()
-    }
-
-    /// Returns the next number of the SplitMix64 generator.
-    fn next(&mut self) -> u64 {
-        self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.state;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.random.usize(..bound)
     }
 }
