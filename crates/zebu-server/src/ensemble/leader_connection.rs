@@ -10,6 +10,7 @@ use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
+use zebu_config::Config;
 use zebu_link::dial::{self, DialTimeouts, Dialled};
 use zebu_link::names::Names;
 use zebu_link::protection::Protection;
@@ -23,7 +24,6 @@ use zebu_store::SnapshotWriter;
 use zebu_tree::Loader;
 
 use super::quorum_port::{invalid, is_closed};
-use crate::Config;
 use crate::base::activity::{self, Activity};
 use crate::base::clock;
 use crate::state::events::NodeEvent;

@@ -1,6 +1,5 @@
 //! The node thread, which runs this server's `Node`. The `Node` is the component that manages sessions and turns write
-//! requests into transactions. The thread feeds it events from a queue, and gives it access to the clients, the tree
-//! and the transaction log.
+//! requests into transactions. The thread feeds it events from a queue.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
