@@ -12,8 +12,8 @@
 //!
 //! | field | bytes |
 //! |---|---|
-//! | magic | long, [`MAGIC`] |
-//! | status | int, [`Status`] |
+//! | magic | long, `MAGIC` |
+//! | status | int, `Status` |
 //! | token | buffer |
 //!
 //! Source: `QuorumAuth`, `SaslQuorumAuthLearner`, `SaslQuorumAuthServer`.
