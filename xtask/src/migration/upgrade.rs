@@ -111,9 +111,12 @@ impl Case {
             progress.more(REQUESTS)?;
             ensemble.member(index).stop(STOP_WITHIN)?;
             ensemble.member(index).start()?;
-            for serving in usize::from(is_mixed)..3 {
-                ensemble.member(serving).wait_until_serving(SERVES_WITHIN)?;
-            }
+            // A server joins a leader only if a majority confirms that leader. One that refuses the leader's only
+            // follower therefore waits for the next election, which the upgrade of the leader brings.
+            match is_mixed {
+                true => ensemble.wait_for_leader(SERVES_WITHIN)?,
+                false => ensemble.wait_until_all_serve(SERVES_WITHIN)?,
+            };
         }
         progress.more(REQUESTS)?;
         if is_mixed {
