@@ -228,7 +228,7 @@ const SOON: [(Bug, &str, u64); 40] = [
     (Bug::HistoryAckedBeforeDurable, "three", 40),
     (Bug::FirstAckIsTheHistorys, "three", 20),
     (Bug::CommitBehindNewLeader, "three", 20),
-    (Bug::SnapshotSurvivesTruncation, "rough", 300),
+    (Bug::SnapshotSurvivesTruncation, "mixed", 300),
     (Bug::AbortedSyncKept, "counter", 40),
     (Bug::RegisteredLate, "counter", 20),
     (Bug::SnapshotNotDurable, "three", 20),
