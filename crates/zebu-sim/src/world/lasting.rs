@@ -5,10 +5,7 @@ use zebu_proto::CreateMode;
 use super::clients::{Request, State};
 use super::*;
 
-/// Longest time without an acknowledged write if one server has one impairment. The servers may need `syncLimit` to
-/// notice it, but must not sit out `initLimit`.
-const SIMPLE_OUTAGE_MS_MAX: u64 = INIT_TICKS * TICK_MS;
-/// Longest time without an acknowledged write in all other cases, for each impaired server. A server that reaches only
+/// Longest time without an acknowledged write for each impaired server. A server that reaches only
 /// some of the others can fail late in its attempt to lead, where only `initLimit` applies. The limit allows for three
 /// such attempts.
 const OUTAGE_MS_MAX: u64 = 3 * (INIT_TICKS + SYNC_TICKS) * TICK_MS;
@@ -48,6 +45,20 @@ pub enum Impairment {
 }
 
 impl Impairment {
+    /// Longest time without an acknowledged write if this is the only impairment.
+    const fn outage_ms_max(self) -> u64 {
+        match self {
+            // The servers may need `syncLimit` to notice the fault, but must not sit out `initLimit`.
+            Self::Mute | Self::HangingDisk | Self::HangingDataDir | Self::FullDisk => INIT_TICKS * TICK_MS,
+            // The server keeps voting, and may fail more than once. All that must not cost more than one timeout of each kind.
+            Self::Deaf | Self::HalfDeaf | Self::Refusing | Self::Swallowing | Self::SlowDisk(_) => {
+                (INIT_TICKS + SYNC_TICKS) * TICK_MS
+            }
+            // A nearly full leader that is elected again waits for some seconds before its next handover.
+            Self::Patchy | Self::LowDisk | Self::ExhaustedDisk => OUTAGE_MS_MAX,
+        }
+    }
+
     const fn is_shortage(self) -> bool {
         matches!(self, Self::LowDisk | Self::ExhaustedDisk)
     }
@@ -146,8 +157,7 @@ impl World {
                 self.run_earlier_release(index);
                 OUTAGE_MS_MAX
             }
-            // A nearly full leader that is elected again waits for some seconds before its next handover.
-            [(_, impairment)] if !impairment.is_shortage() && impairment != Impairment::Patchy => SIMPLE_OUTAGE_MS_MAX,
+            [(_, impairment)] => impairment.outage_ms_max(),
             _ => OUTAGE_MS_MAX * minority.len() as u64,
         };
         let disk_ms = limit_ms + 2 * PROBES * PROBE_MS;

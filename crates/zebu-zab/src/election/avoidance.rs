@@ -34,6 +34,8 @@ pub(super) struct Failures {
     winners: BTreeMap<Sid, FailedWinner>,
     /// Whether this server lost its quorum as leader, and has not received notifications from a quorum since.
     may_be_deaf: bool,
+    /// When this server took its last role.
+    tried_at: Millis,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,10 @@ struct FailedWinner {
 pub(super) struct Avoidance {
     /// Start of the election.
     since: Millis,
+    /// When this server may again join a leader that it has failed to join. It waits for as long as the attempt took.
+    /// Otherwise two voters could take turns for good, each joining because the other one, in its own attempt, names the
+    /// leader.
+    rejoins_at: Millis,
     /// May include this server. Only shrinks during an election.
     avoided: BTreeSet<Sid>,
     /// The state that each server with data has last reported in this election.
@@ -75,6 +81,10 @@ impl Election {
 
     pub(crate) fn applies(&self, remedy: Remedy) -> bool {
         !self.switched_off.contains(&remedy)
+    }
+
+    pub(crate) const fn role_taken(&mut self, now: Millis) {
+        self.failures.tried_at = now;
     }
 
     /// Records that the role from the last election has ended. The winner has failed unless this server has served
@@ -200,6 +210,9 @@ impl Election {
         }
         Avoidance {
             since: now,
+            rejoins_at: now
+                .plus(ELECTION_MS)
+                .plus(now.since(self.failures.tried_at).min(self.patience_ms(1))),
             avoided,
             heard: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -251,7 +264,7 @@ impl Election {
             avoidance.held.insert(from, *notification);
         } else {
             let failed_in = self.failures.winners.get(&vote.leader).and_then(|winner| winner.epoch);
-            if failed_in.map_or(has_waited, |epoch| epoch < vote.peer_epoch) {
+            if failed_in.map_or(now >= avoidance.rejoins_at, |epoch| epoch < vote.peer_epoch) {
                 return false;
             }
         }
