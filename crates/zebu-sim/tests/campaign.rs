@@ -171,6 +171,7 @@ fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
 /// - 57000643: a Java server left a partly written log file in place, which was later mistaken for a corrupt one.
 /// - 57026651: the simulator left a gap in a Java server's unsynced log.
 /// - 58003052: a server with a wiped disk became leader again, because its former followers still named it as leader.
+/// - 7222: a winner waited for a half-broken voter, because the healthy one had already accepted the same epoch.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -189,6 +190,7 @@ fn previously_failing_seeds_pass() {
         ("mixed", 57_000_643),
         ("mixed", 57_026_651),
         ("flood", 58_003_052),
+        ("lasting", 7222),
     ] {
         run(seed, plan(name)).unwrap();
     }
@@ -261,7 +263,7 @@ const SOON: [(Bug, &str, u64); 40] = [
     (Bug::RoomIgnored, "low-disks", 20),
     (Bug::RoomUnnoticed, "low-disks", 20),
     (Bug::LowLeaderGivesUp, "low-disks", 20),
-    (Bug::FailedWinnerChosenAgain, "lasting", 1500),
+    (Bug::FailedWinnerChosenAgain, "lasting", 600),
     (Bug::SilentWinnerAwaited, "lasting", 200),
 ];
 

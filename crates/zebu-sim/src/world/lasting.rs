@@ -50,9 +50,9 @@ impl Impairment {
         match self {
             // The servers may need `syncLimit` to notice the fault, but must not sit out `initLimit`.
             Self::Mute | Self::HangingDisk | Self::HangingDataDir | Self::FullDisk => INIT_TICKS * TICK_MS,
-            // The server keeps voting, and may fail more than once. All that must not cost more than one timeout of each kind.
+            // The server keeps voting, and may fail more than once. All that may cost `initLimit` twice.
             Self::Deaf | Self::HalfDeaf | Self::Refusing | Self::Swallowing | Self::SlowDisk(_) => {
-                (INIT_TICKS + SYNC_TICKS) * TICK_MS
+                2 * INIT_TICKS * TICK_MS
             }
             // A nearly full leader that is elected again waits for some seconds before its next handover.
             Self::Patchy | Self::LowDisk | Self::ExhaustedDisk => OUTAGE_MS_MAX,

@@ -198,8 +198,11 @@ impl Election {
     /// voters away. So the worst are chosen first, and only as long as the others are a quorum.
     pub(super) fn begin_avoidance(&self, now: Millis) -> Avoidance {
         let mut winners: Vec<_> = self.failures.winners.iter().collect();
-        winners
-            .sort_by_key(|(sid, winner)| Reverse((winner.attempts, winner.vote.peer_epoch, winner.vote.zxid, **sid)));
+        winners.sort_by_key(|(sid, winner)| {
+            // The vote for a leader that others follow has the zxid of its election, and would rank too low.
+            let rank = (winner.vote.peer_epoch, winner.epoch.is_none(), winner.vote.zxid, **sid);
+            Reverse((winner.attempts, rank))
+        });
         let mut avoided = BTreeSet::new();
         for (sid, _) in winners {
             if self.applies(Remedy::AvoidFailedWinner)
@@ -247,9 +250,15 @@ impl Election {
         if notification.round == ASKING_ROUND {
             looking.received.remove(&from);
         }
-        // A winner that supports a better candidate has probably not tried to lead at all.
-        let gave_way =
-            |winner: &FailedWinner| winner.attempts == 1 && vote.leader != from && vote.order(&winner.vote).is_gt();
+        // One failure says little about a winner that supports a better candidate, and so has probably not tried to lead,
+        // or about a leader that was stepping down when this server came to join it.
+        let gave_way = |winner: &FailedWinner| {
+            winner.attempts == 1
+                && match winner.epoch {
+                    Some(_) => vote.leader != from && vote.order(&winner.vote).is_gt(),
+                    None => notification.state == PeerState::Looking,
+                }
+        };
         if self.failures.winners.get(&from).is_some_and(gave_way) {
             self.failures.winners.remove(&from);
         }

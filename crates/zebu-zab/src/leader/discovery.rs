@@ -100,9 +100,16 @@ impl Leader {
         self.passed_over = failed;
     }
 
-    /// Returns since when this leader waits for promises, if it has refused that of a server that has failed to lead.
-    pub(crate) fn passes_over_since(&self) -> Option<Millis> {
-        (self.phase == Phase::Promises && !self.ahead.is_disjoint(&self.passed_over)).then_some(self.phase_began)
+    /// Returns since when this leader waits for promises, if another election could bring in a voter that does not count
+    /// now: one that was passed over, or one that had accepted the same epoch in an earlier attempt.
+    pub(crate) fn misses_promise_since(&self) -> Option<Millis> {
+        if self.phase != Phase::Promises {
+            return None;
+        }
+        let answered =
+            self.count(|learner| matches!(learner.stage, Stage::Promised { last_zxid, .. } if last_zxid != NO_HISTORY));
+        let may_help = self.has_quorums(|sid| answered.contains(&sid)) || !self.ahead.is_disjoint(&self.passed_over);
+        may_help.then_some(self.phase_began)
     }
 
     /// Records whether a voter still supports this server, according to its latest notification.

@@ -58,9 +58,9 @@ impl Peer {
         let Some(leader) = self.as_leader() else { return };
         if self.election.is_overdue(leader.waits_for_epoch_since(), now) {
             out.extend(self.election.repeat_vote().map(Effect::Notify));
-        } else if self.election.is_overdue(leader.passes_over_since(), now) {
+        } else if self.election.is_overdue(leader.misses_promise_since(), now) {
             self.settle(
-                "no quorum is ready without a voter that has a longer history than this server",
+                "the quorum needs a voter that cannot accept the epoch of this server",
                 out,
             );
         }
