@@ -34,6 +34,8 @@ pub(super) struct Failures {
     winners: BTreeMap<Sid, FailedWinner>,
     /// Whether this server lost its quorum as leader, and has not received notifications from a quorum since.
     may_be_deaf: bool,
+    /// When this server took its last role.
+    tried_at: Millis,
 }
 
 #[derive(Debug)]
@@ -52,6 +54,10 @@ struct FailedWinner {
 pub(super) struct Avoidance {
     /// Start of the election.
     since: Millis,
+    /// When this server may again join a leader that it has failed to join. It waits for as long as the attempt took.
+    /// Otherwise two voters could take turns for good, each joining because the other one, in its own attempt, names the
+    /// leader.
+    rejoins_at: Millis,
     /// May include this server. Only shrinks during an election.
     avoided: BTreeSet<Sid>,
     /// The state that each server with data has last reported in this election.
@@ -75,6 +81,10 @@ impl Election {
 
     pub(crate) fn applies(&self, remedy: Remedy) -> bool {
         !self.switched_off.contains(&remedy)
+    }
+
+    pub(crate) const fn role_taken(&mut self, now: Millis) {
+        self.failures.tried_at = now;
     }
 
     /// Records that the role from the last election has ended. The winner has failed unless this server has served
@@ -188,8 +198,11 @@ impl Election {
     /// voters away. So the worst are chosen first, and only as long as the others are a quorum.
     pub(super) fn begin_avoidance(&self, now: Millis) -> Avoidance {
         let mut winners: Vec<_> = self.failures.winners.iter().collect();
-        winners
-            .sort_by_key(|(sid, winner)| Reverse((winner.attempts, winner.vote.peer_epoch, winner.vote.zxid, **sid)));
+        winners.sort_by_key(|(sid, winner)| {
+            // The vote for a leader that others follow has the zxid of its election, and would rank too low.
+            let rank = (winner.vote.peer_epoch, winner.epoch.is_none(), winner.vote.zxid, **sid);
+            Reverse((winner.attempts, rank))
+        });
         let mut avoided = BTreeSet::new();
         for (sid, _) in winners {
             if self.applies(Remedy::AvoidFailedWinner)
@@ -200,6 +213,9 @@ impl Election {
         }
         Avoidance {
             since: now,
+            rejoins_at: now
+                .plus(ELECTION_MS)
+                .plus(now.since(self.failures.tried_at).min(self.patience_ms(1))),
             avoided,
             heard: BTreeMap::new(),
             held: BTreeMap::new(),
@@ -234,9 +250,15 @@ impl Election {
         if notification.round == ASKING_ROUND {
             looking.received.remove(&from);
         }
-        // A winner that supports a better candidate has probably not tried to lead at all.
-        let gave_way =
-            |winner: &FailedWinner| winner.attempts == 1 && vote.leader != from && vote.order(&winner.vote).is_gt();
+        // One failure says little about a winner that supports a better candidate, and so has probably not tried to lead,
+        // or about a leader that was stepping down when this server came to join it.
+        let gave_way = |winner: &FailedWinner| {
+            winner.attempts == 1
+                && match winner.epoch {
+                    Some(_) => vote.leader != from && vote.order(&winner.vote).is_gt(),
+                    None => notification.state == PeerState::Looking,
+                }
+        };
         if self.failures.winners.get(&from).is_some_and(gave_way) {
             self.failures.winners.remove(&from);
         }
@@ -251,7 +273,7 @@ impl Election {
             avoidance.held.insert(from, *notification);
         } else {
             let failed_in = self.failures.winners.get(&vote.leader).and_then(|winner| winner.epoch);
-            if failed_in.map_or(has_waited, |epoch| epoch < vote.peer_epoch) {
+            if failed_in.map_or(now >= avoidance.rejoins_at, |epoch| epoch < vote.peer_epoch) {
                 return false;
             }
         }
