@@ -67,6 +67,7 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("zebu-bench", &[]),
+    ("zebu-examples", &["zebu-server"]),
     (
         "zebu-fuzz-targets",
         &[
