@@ -134,7 +134,9 @@ impl Shared {
         synced.map_err(|error| StoreError::io("sync", &self.log_dir.join(layout::NEWEST_LOG_FILE), error))?;
         match self.sync_dir(&self.snapshot_dir) {
             // As in `write_expected`, a full snapshot disk does not stop the log.
-            Err(StoreError::Io { source, .. }) if is_out_of_space(&source) => Ok(()),
+            Err(StoreError::Io { source, .. }) if is_out_of_space(&source) && self.snapshot_dir != self.log_dir => {
+                Ok(())
+            }
             synced => synced,
         }
     }
