@@ -527,6 +527,8 @@ impl PeerCertificate {
         if mismatch == Mismatch::Ignored || names.iter().any(|name| host_names::is_for(self.der(), name)) {
             return Ok(());
         }
+        let mut names = names.to_vec();
+        names.dedup();
         let expected = names.join(" or ");
         if mismatch == Mismatch::Refused {
             return Err(TlsError::OtherName { expected });
