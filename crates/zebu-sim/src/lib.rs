@@ -40,7 +40,6 @@ mod bug;
 mod checker;
 mod faulty;
 mod java;
-mod random;
 mod server;
 mod socket;
 mod world;
@@ -49,10 +48,9 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use bug::Bug;
-pub use random::Random;
 pub use world::{Ensemble, Impairment, Op, Part};
 pub use zebu_proto::CreateMode;
-pub use zebu_store::sim_disk::Fault;
+pub use zebu_store::sim_disk::{Fault, Random};
 
 /// Parameters for a simulated run: ensemble size, features and faults.
 #[derive(Clone, Copy, Debug)]

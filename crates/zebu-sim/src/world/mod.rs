@@ -25,7 +25,7 @@ use zebu_node::{Arena, ConnId};
 use zebu_proto::quorum::{ConfigVersion, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::StoreError;
-use zebu_store::sim_disk::SimDisk;
+use zebu_store::sim_disk::{Random, SimDisk};
 use zebu_zab::{LearnerId, LogRead};
 
 use self::clients::Client;
@@ -38,7 +38,6 @@ use self::room::Room;
 pub use self::script::{Ensemble, Op, Part};
 use self::sockets::{Line, ToServer};
 use crate::checker::{Checker, Durable};
-use crate::random::Random;
 use crate::server::{Kept, Packet, Process, fingerprint, load};
 use crate::socket::ToClient;
 use crate::{Bug, Plan, Report, Violation};

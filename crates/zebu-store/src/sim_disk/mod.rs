@@ -17,6 +17,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+pub use self::random::Random;
 use self::state::State;
 use crate::{DirEntry, Disk, DiskFile, DiskLock};
 
