@@ -1,16 +1,15 @@
 //! Simulated clients. They create sessions, write, read, set watches, lose their connections, reconnect to other
 //! servers and fall silent.
 
-use std::borrow::Cow;
 use std::collections::VecDeque;
 
 use zebu_node::PendingConnect;
-use zebu_proto::client::{
-    ConnectResponse, CreateRequest, MultiOp, MultiRequest, ReplyHeader, RequestHeader, WatchedEvent,
-};
+use zebu_proto::client::{ConnectResponse, MultiOp, ReplyHeader, RequestHeader, WatchedEvent};
 use zebu_proto::jute::{Reader, Write as _};
-use zebu_proto::{AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, SessionId, Stat, Xid};
+use zebu_proto::{CreateMode, ErrorCode, OpCode, SessionId, Stat, Xid};
 
+pub(super) use super::requests::Request;
+use super::requests::{What, create};
 use super::sockets::ToServer;
 use super::*;
 use crate::checker::{Answer, Given};
@@ -80,141 +79,6 @@ struct Asked {
     at: u64,
     /// The last write that had been acknowledged to any client when this request was sent.
     floor: Zxid,
-}
-
-/// The kind of request, and the expected reply.
-enum What {
-    Write {
-        /// The data to write, if any. No two writes have the same data.
-        data: Option<Vec<u8>>,
-        /// Whether the reply contains a path.
-        names_path: bool,
-    },
-    Close,
-    Read {
-        path: String,
-        has_data: bool,
-        is_watching: bool,
-        /// Whether a `sync` precedes the read.
-        is_synced: bool,
-    },
-    Sync,
-    Ping,
-    Other,
-}
-
-impl What {
-    fn write(data: Option<&[u8]>, names_path: bool) -> Self {
-        Self::Write {
-            data: data.map(<[u8]>::to_vec),
-            names_path,
-        }
-    }
-}
-
-/// A request before it is encoded as a frame.
-pub(super) struct Request {
-    op: OpCode,
-    body: Vec<u8>,
-    what: What,
-}
-
-impl Request {
-    fn new(op: OpCode, what: What, write: impl FnOnce(&mut Vec<u8>)) -> Self {
-        let mut body = Vec::new();
-        write(&mut body);
-        Self { op, body, what }
-    }
-
-    pub(super) fn create(path: &str, mode: CreateMode, data: &[u8]) -> Self {
-        let create = create(path, mode, data);
-        Self::new(OpCode::Create, What::write(Some(data), true), |out| create.encode(out))
-    }
-
-    pub(super) fn set(path: &str, data: &[u8], version: i32) -> Self {
-        Self::new(OpCode::SetData, What::write(Some(data), false), |out| {
-            out.string(path);
-            out.buffer(Some(data));
-            out.int(version);
-        })
-    }
-
-    pub(super) fn delete(path: &str) -> Self {
-        Self::new(OpCode::Delete, What::write(None, false), |out| {
-            out.string(path);
-            out.int(-1);
-        })
-    }
-
-    pub(super) fn multi(ops: Vec<MultiOp<'_>>) -> Self {
-        let data = ops.iter().find_map(|op| match op {
-            MultiOp::Create(create) => create.data,
-            MultiOp::SetData { data, .. } => *data,
-            _ => None,
-        });
-        Self::new(OpCode::Multi, What::write(data, false), |out| {
-            MultiRequest { ops }.encode(out)
-        })
-    }
-
-    pub(super) fn close() -> Self {
-        Self::new(OpCode::CloseSession, What::Close, |_| {})
-    }
-
-    pub(super) fn sync() -> Self {
-        Self::new(OpCode::Sync, What::Sync, |out| out.string("/"))
-    }
-
-    pub(super) fn get(path: &str, is_watching: bool, is_synced: bool) -> Self {
-        Self::read(OpCode::GetData, path, is_watching, is_synced)
-    }
-
-    pub(super) fn exists(path: &str, is_watching: bool) -> Self {
-        Self::read(OpCode::Exists, path, is_watching, false)
-    }
-
-    fn read(op: OpCode, path: &str, is_watching: bool, is_synced: bool) -> Self {
-        let what = What::Read {
-            path: path.to_owned(),
-            has_data: op == OpCode::GetData,
-            is_watching,
-            is_synced,
-        };
-        Self::new(op, what, |out| {
-            out.string(path);
-            out.bool(is_watching);
-        })
-    }
-
-    fn children(path: &str) -> Self {
-        Self::new(OpCode::GetChildren2, What::Other, |out| {
-            out.string(path);
-            out.bool(false);
-        })
-    }
-
-    fn ping() -> Self {
-        Self::new(OpCode::Ping, What::Ping, |_| {})
-    }
-
-    pub(super) const fn op(&self) -> OpCode {
-        self.op
-    }
-
-    pub(super) fn body(&self) -> &[u8] {
-        &self.body
-    }
-}
-
-pub(super) fn create<'a>(path: &'a str, mode: CreateMode, data: &'a [u8]) -> CreateRequest<'a> {
-    CreateRequest {
-        op: OpCode::Create,
-        path: Cow::Borrowed(path),
-        data: Some(data),
-        acl: RequestedAcl::List(AclList::OPEN),
-        flags: mode.flags(),
-        ttl_ms: -1,
-    }
 }
 
 /// Returns whether a client numbers its requests (xids) from the beginning on each new connection, as some client

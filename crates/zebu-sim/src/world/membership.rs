@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use zebu_member::MemberRole;
-use zebu_proto::jute::Write as _;
+use zebu_proto::client::Request;
 use zebu_proto::quorum::{ConfigVersion, Role};
 use zebu_proto::{Id, OpCode};
 use zebu_zab::Members;
@@ -32,22 +32,15 @@ pub(super) struct Change {
 
 impl Change {
     fn encode(&self) -> Vec<u8> {
-        let mut body = Vec::new();
         let leaving: Vec<String> = self.leaving.iter().map(ToString::to_string).collect();
-        match &self.whole {
-            Some(whole) => {
-                body.int(-1);
-                body.int(-1);
-                body.string(whole);
-            }
-            None => {
-                body.string(&self.joining.join(","));
-                body.string(&leaving.join(","));
-                body.int(-1);
-            }
-        }
-        body.long(-1);
-        body
+        let list = |servers: &[String]| self.whole.is_none().then(|| servers.join(",").into());
+        let request = Request::Reconfig {
+            joining: list(&self.joining),
+            leaving: list(&leaving),
+            new_members: self.whole.as_deref().map(Into::into),
+            config_id: -1,
+        };
+        request.to_vec()
     }
 }
 

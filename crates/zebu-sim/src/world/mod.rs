@@ -9,6 +9,7 @@ mod life;
 mod membership;
 mod queue;
 mod quorum;
+mod requests;
 mod room;
 mod script;
 mod sockets;

@@ -5,8 +5,9 @@ use zebu_proto::client::MultiOp;
 use zebu_proto::quorum::Role;
 use zebu_store::sim_disk::Fault;
 
-use super::clients::{Request, State, create};
+use super::clients::State;
 use super::membership::Change;
+use super::requests::{Request, create};
 use super::*;
 
 /// An ensemble with scripted faults. Servers are identified by their index, starting at 0. Clients send only the
@@ -410,7 +411,7 @@ impl Ensemble {
         let path = format!("/o{}", self.world.serial);
         let request = Request::create(&path, CreateMode::Persistent, &data.to_be_bytes());
         let side = self.world.side(index);
-        self.world.write_at(side, request.op(), request.body())
+        self.world.write_at(side, request.op, &request.body)
     }
 
     /// Makes the client assigned to server `index` send a `sync` and then a read, if the client is connected. A stale

@@ -1,0 +1,126 @@
+//! The requests that simulated clients send, each with what its reply is checked against.
+
+use std::borrow::Cow;
+
+use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request as Record};
+use zebu_proto::{AclList, CreateMode, OpCode, RequestedAcl};
+
+/// The kind of request, and the expected reply.
+pub(super) enum What {
+    Write {
+        /// The data to write, if any. No two writes have the same data.
+        data: Option<Vec<u8>>,
+        /// Whether the reply contains a path.
+        names_path: bool,
+    },
+    Close,
+    Read {
+        path: String,
+        has_data: bool,
+        is_watching: bool,
+        /// Whether a `sync` precedes the read.
+        is_synced: bool,
+    },
+    Sync,
+    Ping,
+    Other,
+}
+
+impl What {
+    fn write(data: Option<&[u8]>, names_path: bool) -> Self {
+        Self::Write {
+            data: data.map(<[u8]>::to_vec),
+            names_path,
+        }
+    }
+}
+
+/// A request before it is encoded as a frame.
+pub(super) struct Request {
+    pub(super) op: OpCode,
+    pub(super) body: Vec<u8>,
+    pub(super) what: What,
+}
+
+impl Request {
+    fn new(what: What, record: &Record<'_>) -> Self {
+        Self {
+            op: record.op(),
+            body: record.to_vec(),
+            what,
+        }
+    }
+
+    pub(super) fn create(path: &str, mode: CreateMode, data: &[u8]) -> Self {
+        Self::new(What::write(Some(data), true), &Record::Create(create(path, mode, data)))
+    }
+
+    pub(super) fn set(path: &str, data: &[u8], version: i32) -> Self {
+        let (path, data) = (path.into(), Some(data));
+        Self::new(What::write(data, false), &Record::SetData { path, data, version })
+    }
+
+    pub(super) fn delete(path: &str) -> Self {
+        let path = path.into();
+        Self::new(What::write(None, false), &Record::Delete { path, version: -1 })
+    }
+
+    pub(super) fn multi(ops: Vec<MultiOp<'_>>) -> Self {
+        let data = ops.iter().find_map(|op| match op {
+            MultiOp::Create(create) => create.data,
+            MultiOp::SetData { data, .. } => *data,
+            _ => None,
+        });
+        Self::new(What::write(data, false), &Record::Multi(MultiRequest { ops }))
+    }
+
+    pub(super) fn close() -> Self {
+        Self::new(What::Close, &Record::CloseSession)
+    }
+
+    pub(super) fn sync() -> Self {
+        Self::new(What::Sync, &Record::Sync { path: Some("/".into()) })
+    }
+
+    pub(super) fn get(path: &str, is_watching: bool, is_synced: bool) -> Self {
+        Self::read(OpCode::GetData, path, is_watching, is_synced)
+    }
+
+    pub(super) fn exists(path: &str, is_watching: bool) -> Self {
+        Self::read(OpCode::Exists, path, is_watching, false)
+    }
+
+    fn read(op: OpCode, path: &str, is_watching: bool, is_synced: bool) -> Self {
+        let what = What::Read {
+            path: path.to_owned(),
+            has_data: op == OpCode::GetData,
+            is_watching,
+            is_synced,
+        };
+        let (path, watch) = (path.into(), is_watching);
+        match op {
+            OpCode::GetData => Self::new(what, &Record::GetData { path, watch }),
+            _ => Self::new(what, &Record::Exists { path, watch }),
+        }
+    }
+
+    pub(super) fn children(path: &str) -> Self {
+        let path = path.into();
+        Self::new(What::Other, &Record::GetChildren2 { path, watch: false })
+    }
+
+    pub(super) fn ping() -> Self {
+        Self::new(What::Ping, &Record::Ping)
+    }
+}
+
+pub(super) fn create<'a>(path: &'a str, mode: CreateMode, data: &'a [u8]) -> CreateRequest<'a> {
+    CreateRequest {
+        op: OpCode::Create,
+        path: Cow::Borrowed(path),
+        data: Some(data),
+        acl: RequestedAcl::List(AclList::OPEN),
+        flags: mode.flags(),
+        ttl_ms: -1,
+    }
+}
