@@ -3,7 +3,7 @@
 //! This crate and Apache ZooKeeper 3.5 to 3.9 can read each other's files. The crate treats transactions as opaque
 //! bytes, and passes snapshots to the caller record by record. It has no tree, socket, clock or thread: every call
 //! blocks until the disk operation is complete. All file access goes through the narrow [`Disk`] trait, so the same
-//! code runs on a simulated disk with faults ([`sim_disk`]).
+//! code runs on a simulated disk with faults (`sim_disk`, behind the default feature `sim-disk`).
 //!
 //! | file | content | API |
 //! |---|---|---|
@@ -37,6 +37,7 @@ mod page_cache;
 mod purge;
 mod recover;
 mod refill;
+#[cfg(any(test, feature = "sim-disk"))]
 pub mod sim_disk;
 mod snapshot;
 mod store;
