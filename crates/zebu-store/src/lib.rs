@@ -43,7 +43,7 @@ mod snapshot;
 mod store;
 mod truncate;
 
-pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk};
+pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk, SECTOR_BYTES};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};
 pub use layout::{Compression, LogFile, SnapshotFile};
