@@ -274,14 +274,14 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
     };
     let mut peer = meets_leader_of(8, own, false);
     peer.yield_leadership(true);
-    let votes_after = |peer: &mut Peer, is_refused: bool| {
+    let votes_after = |peer: &mut Peer, is_refused: bool, now: Millis| {
         let mut out = Vec::new();
         if is_refused {
-            peer.leader_connected(Millis(2), &mut out);
+            peer.leader_connected(now, &mut out);
         }
         peer.leader_lost(&mut out);
         out.clear();
-        peer.settled(own.last_zxid, None, Millis(3), &mut out);
+        peer.settled(own.last_zxid, None, now, &mut out);
         let votes = out.iter().filter_map(|effect| match effect {
             Effect::Notify(outgoing) => Some((outgoing.to.0, outgoing.notification.vote)),
             _ => None,
@@ -293,9 +293,13 @@ fn a_server_that_yields_reports_its_history_to_a_leader_that_refuses_it() {
         zxid: own.last_zxid,
         peer_epoch: 7,
     };
-    assert_eq!(votes_after(&mut peer, true), [(2, Vote::NONE), (3, history)]);
-    hear_leader_of(&mut peer, 8);
-    assert_eq!(votes_after(&mut peer, false), [(2, Vote::NONE), (3, Vote::NONE)]);
+    assert_eq!(votes_after(&mut peer, true, Millis(2)), [(2, Vote::NONE), (3, history)]);
+    // After a failed attempt, a server pauses before it joins the same leader again.
+    hear_leader_of(&mut peer, 8, Millis(600));
+    assert_eq!(
+        votes_after(&mut peer, false, Millis(601)),
+        [(2, Vote::NONE), (3, Vote::NONE)]
+    );
 }
 
 /// A server that has lost its data is not trusted in elections until it has stored the leader's whole history.
@@ -346,15 +350,15 @@ fn meets_leader_of(epoch: i64, own: OwnHistory, is_untrusted: bool) -> Peer {
     };
     let mut peer = Peer::new(config, own, RecentHistory::new(own.last_zxid, 10));
     peer.settled(own.last_zxid, None, Millis(0), &mut Vec::new());
-    hear_leader_of(&mut peer, epoch);
+    hear_leader_of(&mut peer, epoch, Millis(1));
     peer
 }
 
-fn hear_leader_of(peer: &mut Peer, epoch: i64) {
+fn hear_leader_of(peer: &mut Peer, epoch: i64, now: Millis) {
     for (from, state) in [(2, PeerState::Following), (3, PeerState::Leading)] {
         let mut notification = says(state, 3, 1);
         notification.vote.peer_epoch = epoch;
-        peer.notified(Sid(from), &notification, Millis(1), &mut Vec::new());
+        peer.notified(Sid(from), &notification, now, &mut Vec::new());
     }
 }
 
