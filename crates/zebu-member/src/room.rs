@@ -25,6 +25,8 @@ pub(crate) const REPORTS_ROOM: i32 = 0x4000;
 const HANDOVER_MS_MIN: u64 = 5000;
 /// The same if some followers do not report. They may be full too, and each handover disconnects all clients.
 const BLIND_HANDOVER_MS_MIN: u64 = 60_000;
+/// Time after which a server forgets that it has made way for absent voters.
+const MADE_WAY_MS_MAX: u64 = 60 * 60 * 1000;
 /// Number of refusals that are logged during one shortage of disk space for learners that do not refuse writes
 /// themselves. They take about 1 MiB. Each further refusal ends the learner's connection instead.
 const LOGGED_REFUSALS_MAX: u32 = 16 << 10;
@@ -40,6 +42,8 @@ pub(crate) struct RoomReports {
     wants_txn: bool,
     /// The shortage that all of `learners` have received, if they have.
     announced: Option<Shortage>,
+    /// Since when this leader refuses writes for lack of disk space.
+    refusing_since: Option<Millis>,
     /// The shortage of the ensemble, as this learner last received it.
     received: Option<Shortage>,
     /// The room that this learner last reported.
@@ -51,6 +55,15 @@ pub(crate) struct RoomReports {
 pub(crate) struct FullDisk {
     handed_over_at: Option<Millis>,
     logged_refusals: u32,
+    /// When this server last made way for voters that do not reach it, and how often it has.
+    made_way: Option<(Millis, u32)>,
+}
+
+impl FullDisk {
+    /// Returns whether this server has just made way, and so should let another one win the election.
+    pub(crate) fn makes_way(&self, now: Millis) -> bool {
+        self.made_way.is_some_and(|(at, _)| now.since(at) < HANDOVER_MS_MIN)
+    }
 }
 
 #[derive(Debug)]
@@ -150,11 +163,16 @@ impl<O: Outside> Member<O> {
         let shortage = own.shortage().max(self.shortage_of_followers(leader));
         if shortage.max(room.disk) < Shortage::Disk {
             self.full_disk.logged_refusals = 0;
+            self.room_reports.refusing_since = None;
         }
+        let absent_may_help = shortage >= Shortage::Disk && !is_handing_over && self.absent_may_help(leader);
         self.node.limit_writes(shortage, own.log_bytes);
         self.announce(out, shortage);
         if may_hand_over && room.disk > Shortage::None {
             self.full_disk.handed_over_at = Some(now);
+            return self.ask_peer(out, Peer::hand_over);
+        }
+        if absent_may_help && self.is_time_to_make_way(now) {
             return self.ask_peer(out, Peer::hand_over);
         }
         if (core::mem::take(&mut self.room_reports.wants_txn) || own.wants_txn) && !is_handing_over {
@@ -172,6 +190,34 @@ impl<O: Outside> Member<O> {
         };
         let members = self.peer.members();
         since_ms >= HANDOVER_MS_MIN && members.all_quorums(|sid| follows(leader, sid) && has_room(sid))
+    }
+
+    /// Returns whether the voters that are not connected could complete a quorum with room under another leader. They
+    /// may be running, and only unable to reach this server.
+    fn absent_may_help(&self, leader: &Leader) -> bool {
+        let is_full = |sid| {
+            self.room_reports
+                .of(sid)
+                .is_some_and(|learner| learner.report.shortage >= Shortage::Disk)
+        };
+        let may_have_room = |sid| sid != self.config.sid && !is_full(sid);
+        let members = self.peer.members();
+        members.all_quorums(may_have_room) && !members.all_quorums(|sid| may_have_room(sid) && follows(leader, sid))
+    }
+
+    /// Gives absent voters a tick to connect. They may just as well be down, so each attempt doubles the wait.
+    fn is_time_to_make_way(&mut self, now: Millis) -> bool {
+        let recent = self
+            .full_disk
+            .made_way
+            .filter(|(at, _)| now.since(*at) < MADE_WAY_MS_MAX);
+        let attempts = recent.map_or(0, |(_, attempts)| attempts);
+        let wait_ms = self.config.tick_ms.saturating_mul(2_u64.saturating_pow(attempts));
+        let is_time = now.since(*self.room_reports.refusing_since.get_or_insert(now)) >= wait_ms;
+        if is_time {
+            self.full_disk.made_way = Some((now, attempts + 1));
+        }
+        is_time
     }
 
     /// Returns what the followers lack.

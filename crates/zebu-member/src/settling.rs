@@ -93,7 +93,8 @@ impl<O: Outside> Member<O> {
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
         // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
-        self.peer.yield_leadership(out.host().room().disk > Shortage::None);
+        self.peer
+            .yield_leadership(out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono()));
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let read_only_at = out.host().mono().plus(grace_ms);
         self.duty = Duty::Looking(Looking {

@@ -58,10 +58,6 @@ impl Impairment {
             Self::Patchy | Self::LowDisk | Self::ExhaustedDisk => OUTAGE_MS_MAX,
         }
     }
-
-    const fn is_shortage(self) -> bool {
-        matches!(self, Self::LowDisk | Self::ExhaustedDisk)
-    }
 }
 
 /// The impairments that are in force. Pairs of servers are (sender, receiver).
@@ -195,17 +191,6 @@ impl World {
             for _ in 0..=u8::from(self.random.once_in(3)) {
                 faults.push((*index, self.choose_impairment()));
             }
-        }
-        // A leader knows only the room of the voters that reach it. If these lack room, it refuses writes, even if the
-        // others would be a quorum with room. So the two kinds of impairment are not combined.
-        let keeps_some_out = |(_, impairment): &(usize, Impairment)| {
-            matches!(
-                impairment,
-                Impairment::Patchy | Impairment::Refusing | Impairment::Swallowing
-            )
-        };
-        if faults.iter().any(keeps_some_out) {
-            faults.retain(|(_, impairment)| !impairment.is_shortage());
         }
         faults
     }

@@ -173,3 +173,24 @@ fn a_half_broken_voter_does_not_keep_the_healthy_ones_apart() {
         run().unwrap_or_else(|violation| panic!("seed {seed}: {violation}"));
     }
 }
+
+#[test]
+fn a_full_leader_makes_way_for_a_voter_that_cannot_reach_it() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(
+            seed,
+            Plan {
+                low_disk_ms_max: Some(1000),
+                ..plan(3)
+            },
+        )?;
+        let leader = ensemble.leader()?;
+        let [outside, _] = followers(leader);
+        ensemble.impair(leader, Impairment::Refusing, 0);
+        ensemble.crash(outside, false);
+        ensemble.start(outside)?;
+        ensemble.fill_disk(leader, 60_000);
+        ensemble.check_service(&followers(leader), 8000)?;
+        ensemble.recover().map(drop)
+    });
+}

@@ -6,9 +6,8 @@ use zebu_proto::Zxid;
 /// deleted.
 ///
 /// The new file starts after the snapshot's zxid, so that the snapshot replaces all earlier files, and a restart reads
-/// nothing twice. On a slow disk the log can lag behind the
-/// snapshot, so the rollover may have to wait. For example, after a snapshot at zxid 100, the log does not roll over
-/// until transaction 101 is about to be appended.
+/// nothing twice. On a slow disk the log can lag behind the snapshot, so the rollover may have to wait. For example,
+/// after a snapshot at zxid 100, the log does not roll over until transaction 101 is about to be appended.
 #[derive(Debug, Default)]
 pub struct LogRolls {
     /// Pending rollovers. Each entry is the last zxid of a snapshot, and the new log file must start after that zxid.
