@@ -27,6 +27,8 @@ const HANDOVER_MS_MIN: u64 = 5000;
 const BLIND_HANDOVER_MS_MIN: u64 = 60_000;
 /// Time after which a server forgets that it has made way for absent voters.
 const MADE_WAY_MS_MAX: u64 = 60 * 60 * 1000;
+/// A learner with a full disk leaves its leader once this many bytes wait for its log.
+const WAITING_BYTES_MAX: usize = 256 << 10;
 /// Number of refusals that are logged during one shortage of disk space for learners that do not refuse writes
 /// themselves. They take about 1 MiB. Each further refusal ends the learner's connection instead.
 const LOGGED_REFUSALS_MAX: u32 = 16 << 10;
@@ -48,6 +50,8 @@ pub(crate) struct RoomReports {
     received: Option<Shortage>,
     /// The room that this learner last reported.
     reported: Report,
+    /// The last applied transaction at that time.
+    reported_at: Zxid,
 }
 
 /// The history of the current shortage of disk space. It outlasts changes of role.
@@ -124,8 +128,9 @@ impl<O: Outside> Member<O> {
             NodeRole::Learning => self.learn_with(out, &room),
             NodeRole::Alone | NodeRole::ReadOnly | NodeRole::Looking => self.node.refuse_writes(false),
         }
-        // The history that a leader sends would pile up in memory.
-        if matches!(self.duty, Duty::Learning(_)) && self.role == MemberRole::Looking {
+        // What the leader sends would pile up in memory, and become a batch for which no purge can make room.
+        let piles_up = self.role == MemberRole::Looking || self.node.log_mut().byte_len() > WAITING_BYTES_MAX;
+        if matches!(self.duty, Duty::Learning(_)) && piles_up {
             self.gives_up_for_room(out);
             return self.notify_peer(out, |_, _, _| {});
         }
@@ -247,7 +252,9 @@ impl<O: Outside> Member<O> {
 
     fn learn_with(&mut self, out: &mut O, room: &Room) {
         let report = report_of(room);
-        if self.room_reports.received.is_some() && self.room_reports.reported != report {
+        let reports = &self.room_reports;
+        let wants_another = report.wants_txn && reports.reported_at != self.node.applied();
+        if reports.received.is_some() && (reports.reported != report || wants_another) {
             self.report_room(out, report);
         }
         let mut shortage = self.room_reports.received.unwrap_or_default();
@@ -261,6 +268,7 @@ impl<O: Outside> Member<O> {
 
     fn report_room(&mut self, out: &mut O, report: Report) {
         self.room_reports.reported = report;
+        self.room_reports.reported_at = self.node.applied();
         out.send_to_leader(&LearnerMessage::Ping {
             zxid: report.encode(),
             sessions: alloc::vec::Vec::new(),

@@ -589,10 +589,14 @@ impl Replica {
     ) -> Result<WatchesResumed, DecodeError> {
         let mut lost = LostWatches::from(op, body, *position)?;
         let mut resumed = WatchesResumed::default();
-        let Ok(mut watches) = self.with_room(watches, reader) else {
+        let mut watches = watches.lock();
+        if !watches.has_room(
+            reader.conn.id(),
+            self.memory.returning_watch_bytes(self.tree.memory_bytes()),
+        ) {
             (resumed.is_answered, resumed.is_refused) = (true, true);
             return Ok(resumed);
-        };
+        }
         for _ in 0..WATCHES_PER_PORTION {
             let Some((kind, path)) = lost.next_path()? else {
                 resumed.is_answered = true;

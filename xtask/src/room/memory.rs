@@ -17,6 +17,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     }),
     scenario("values of changing sizes fill the memory", THREE, changing_sizes),
     scenario("ulimit -d is found and kept", ONE, under_ulimit),
+    Scenario {
+        lines: &["memoryLimitInKb=262144", "snapCount=500"],
+        ..scenario("a full tree is overwritten during snapshots", THREE, overwrites)
+    },
     scenario("watches fill the memory", ONE, watches),
     scenario("the voter with the least memory bounds the tree", THREE, small_follower),
 ];
@@ -86,6 +90,19 @@ fn churn(session: &mut Session) -> Result<()> {
         )?;
     }
     Ok(())
+}
+
+fn overwrites(servers: &mut Servers) -> Result<()> {
+    let mut session = servers.session(2)?;
+    let count = until_refused(&mut session, |number| create(number, 100_000))?;
+    // Backwards, so that a snapshot has to keep as many old values as possible.
+    for _ in 0..3 {
+        refused_of(&mut session, (0..count).rev().map(|number| set(number, 100_000)))?;
+    }
+    until("a snapshot is completed", || {
+        (servers.count_in_log(2, "snapshot written") > 1).then_some(())
+    })?;
+    (0..3).try_for_each(|index| check_peak(servers, index, LIMIT_MIB))
 }
 
 fn changing_sizes(servers: &mut Servers) -> Result<()> {

@@ -167,8 +167,10 @@ impl DiskState {
             let postponed = self.snapshot_bytes.saturating_sub(SMALL_TREE_BYTES) / 100 * since.postponed_percent;
             return since.log_bytes >= postponed.min(affordable);
         }
-        // An early snapshot uses up room itself, unless a purge follows at once.
-        let worthwhile = match self.may_purge {
+        // An early snapshot uses up room itself, unless a purge follows at once. If others purge, it is taken at the
+        // latest when it is about to fit no more.
+        let is_last_chance = self.is_purged && self.data.spare() < self.snapshot_bytes;
+        let worthwhile = match self.may_purge || is_last_chance {
             true => self.snapshot_bytes / 8,
             false => self.snapshot_bytes.saturating_mul(4),
         };
@@ -313,6 +315,11 @@ mod tests {
         assert!(!state.takes_snapshot());
         state.is_purged = true;
         assert!(state.takes_snapshot());
+        let since = SinceSnapshot {
+            is_scheduled: false,
+            ..scheduled(30 * MIB)
+        };
+        assert!(state.wants_snapshot(since), "later it would not fit");
     }
 
     /// Writes ten times the size of the volume, and purges after each snapshot. Returns whether no write was refused.

@@ -81,6 +81,20 @@ impl MemoryShares {
         (data.saturating_sub(tree_bytes) / 4 * 3).max(data / 8)
     }
 
+    /// Like [`Self::watch_bytes`], for the watches that clients bring from an earlier connection. These must fit again
+    /// after an election, even if the tree has grown since they were set.
+    #[must_use]
+    pub fn returning_watch_bytes(self, tree_bytes: u64) -> u64 {
+        self.watch_bytes(tree_bytes) + self.data_bytes() / 4
+    }
+
+    /// Returns whether a process of this size must give up a snapshot. Refusing new data comes first and usually
+    /// suffices, so that a busy server still completes snapshots.
+    #[must_use]
+    pub const fn is_overfull(self, process: u64) -> bool {
+        process > self.limit / 16 * 15
+    }
+
     /// Returns the bound of a buffer: `usual` bytes, but no more than one in `parts` of the limit.
     #[must_use]
     pub fn buffer(self, usual: usize, parts: u64) -> usize {

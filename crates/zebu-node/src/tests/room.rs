@@ -99,14 +99,22 @@ fn watches_are_refused_at_the_limit_but_not_those_of_a_modest_client() {
     let modest = bench.client();
     let watching = [read(1, OpCode::GetData, "/a", true)];
     assert_eq!(replies(&bench.run(&modest, &watching)), [(1, 0)]);
-    let again = frame(-8, OpCode::SetWatches, |out| {
-        out.long(i64::MAX);
-        out.length(1);
-        out.string("/b");
-        out.length(0);
-        out.length(0);
-    });
-    assert_eq!(bench.run(&greedy, &[again]).last(), Some(&Got::ClosedAfterOutput));
+    let again = || {
+        frame(-8, OpCode::SetWatches, |out| {
+            out.long(i64::MAX);
+            out.length(1);
+            out.string("/b");
+            out.length(0);
+            out.length(0);
+        })
+    };
+    assert_eq!(
+        replies(&bench.run(&greedy, &[again()])),
+        [(-8, 0)],
+        "returning watches have more room"
+    );
+    bench.replica.limit_memory(MemoryShares::of(1 << 19));
+    assert_eq!(bench.run(&greedy, &[again()]).last(), Some(&Got::ClosedAfterOutput));
 }
 
 #[test]

@@ -18,6 +18,8 @@ const LOG_TARGET: &str = "zebu_server::disk_room";
 /// A thread that is about to write measures again if the last measurement is older than this. Other programs can fill
 /// the volume at any time.
 const FRESH: Duration = Duration::from_millis(2);
+/// Growth of the log after which the snapshots may be renewed again.
+const RENEWED_LOG_BYTES: u64 = 1 << 20;
 /// Pause before the leader's tree is fetched again after it did not fit. The pause doubles up to the second value.
 const TREE_PAUSES: [Duration; 2] = [Duration::from_secs(5), Duration::from_secs(60)];
 /// The pause ends early when this many more bytes are free than at the last attempt.
@@ -55,6 +57,8 @@ struct Account {
     /// Number of snapshots during this shortage since the tree last shrank by an eighth, and the size of the tree then.
     /// Bounds the renewals if the estimate of their effect is wrong.
     renewed: (u64, u64),
+    /// Growth of the log since it last reset the number in `renewed`.
+    unrenewed_log_bytes: u64,
     shortage: Shortage,
     unfit_tree: Option<UnfitTree>,
 }
@@ -202,6 +206,10 @@ impl DiskRoom {
         let mut account = self.account.lock();
         account.for_log = 0;
         account.places[self.log_place()].written += bytes;
+        account.unrenewed_log_bytes += bytes;
+        if account.unrenewed_log_bytes > RENEWED_LOG_BYTES {
+            (account.renewed.0, account.unrenewed_log_bytes) = (0, 0);
+        }
     }
 
     // Snapshots.
@@ -227,7 +235,12 @@ impl DiskRoom {
             account.places[0].written += written;
             account.for_snapshot = account.for_snapshot.map(|rest| rest.saturating_sub(written));
         });
-        self.refresh(0).continues_snapshot(next)
+        let for_log = if self.log_place() == 0 {
+            self.account.lock().for_log
+        } else {
+            0
+        };
+        self.refresh(0).continues_snapshot(next + for_log)
     }
 
     /// Records the size that the snapshot of a tree of `tree_bytes` has, or would at least have had.

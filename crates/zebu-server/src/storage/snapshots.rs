@@ -387,7 +387,8 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     }
     // The tree keeps the old data of the nodes that change during a snapshot. If memory was short before, abandoning
     // the snapshot would not help.
-    let had_memory = !memory.is_critical();
+    let is_overfull = || memory.is_critical() && memory.shares.is_overfull(memory.used().process);
+    let had_memory = !is_overfull();
     let mut counted = 0;
     let mut writer = shared.storage.store.snapshot_writer(capture.zxid())?;
     let mut piece = Vec::with_capacity(PIECE_BYTES * 2);
@@ -402,7 +403,7 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
             disks.learn_snapshot_size(taken.tree_bytes, expected.max(counted + counted / 4));
             return Ok(None);
         }
-        if work.may_give_way && had_memory && more > 0 && memory.is_critical() {
+        if work.may_give_way && had_memory && more > 0 && is_overfull() {
             return Ok(None);
         }
         writer.write(&piece)?;
