@@ -75,6 +75,8 @@ pub(crate) struct Variables<'a> {
     bodies: Vec<Command>,
     /// Number of commands from `bodies` that were evaluated again.
     repeats: usize,
+    /// Whether a script may have changed the working directory.
+    has_moved: bool,
     /// The lines that could not be evaluated and might change a watched variable.
     pub(crate) doubts: Vec<Doubt>,
 }
@@ -109,6 +111,7 @@ impl<'a> Variables<'a> {
             files: 0,
             bodies: Vec::new(),
             repeats: 0,
+            has_moved: false,
             doubts: Vec::new(),
         }
     }
@@ -120,7 +123,12 @@ impl<'a> Variables<'a> {
 
     /// Evaluates the variable assignments in a shell script, and in the scripts that it sources.
     pub(crate) fn source(&mut self, path: &Path) -> Result<(), ConfigError> {
-        self.read_file(path, Joined::Always)
+        let read = self.read_file(path, Joined::Always);
+        // Debian's `environment` names the standard folder, even in a copy. `zkEnv.sh` restores the variable too.
+        if path.ends_with("environment") {
+            self.assigned.remove("ZOOCFGDIR");
+        }
+        read
     }
 
     fn read_file(&mut self, path: &Path, joined: Joined) -> Result<(), ConfigError> {
@@ -210,13 +218,23 @@ fn either(old: &str, new: &str) -> String {
     } else if is_list(old) || is_list(new) {
         let mut seen = BTreeSet::new();
         let words = old.split_whitespace().chain(new.split_whitespace());
-        let words: Vec<_> = words.filter(|word| seen.insert(*word)).collect();
+        let is_in = |list: &str, word| list.split_whitespace().any(|other| other == word);
+        let doubted = |word| match is_weakening(word) && !(is_in(old, word) && is_in(new, word)) {
+            true => format!("{word}{UNKNOWN}"),
+            false => word.to_owned(),
+        };
+        let words: Vec<_> = words.filter(|word| seen.insert(*word)).map(doubted).collect();
         format!(" {} ?{UNKNOWN} ", words.join(" "))
     } else if old.starts_with(UNKNOWN) || new.starts_with(UNKNOWN) {
         UNKNOWN.into()
     } else {
         format!("?{UNKNOWN}")
     }
+}
+
+/// Returns whether an option may turn protection off, so that it must not stay in force if a shell might drop it.
+fn is_weakening(word: &str) -> bool {
+    !word.ends_with(UNKNOWN) && (word.contains("skipACL") || word.ends_with("=false"))
 }
 
 struct Reader<'a, 'b> {
@@ -277,6 +295,7 @@ impl<'a, 'b> Reader<'a, 'b> {
             }
             "for" | "select" => self.begin_loop(arguments),
             "." | "source" => self.source(arguments, line, joined),
+            "cd" | "pushd" => self.variables.has_moved = true,
             "eval" => self.doubt(line, None),
             "return" if is_possible && self.braces == 0 => self.joined = Joined::Perhaps,
             option if option.starts_with('-') && self.is_any_watched(assignments) => {
@@ -350,7 +369,8 @@ impl<'a, 'b> Reader<'a, 'b> {
             Ok(()) => {}
             // A shell continues too. A relative name may have been meant for another working directory.
             Err(ConfigError::Read { source, .. })
-                if source.kind() == ErrorKind::NotFound && (path.is_absolute() || joined == Joined::Perhaps) =>
+                if source.kind() == ErrorKind::NotFound
+                    && (path.is_absolute() || joined == Joined::Perhaps && !self.variables.has_moved) =>
             {
                 if joined == Joined::Always {
                     self.doubt(word.line, Some("the file that is sourced here does not exist"));

@@ -156,6 +156,33 @@ fn option_that_needs_a_shell_refuses_the_start_only_if_it_is_protection() {
 }
 
 #[test]
+fn weakening_option_that_a_shell_may_drop_refuses_the_start() {
+    let load = |form| load_form(form, "-Dzookeeper.skipACL=yes", &SystemProperties::default());
+    for form in ["JVMFLAGS=OPTION\nx && JVMFLAGS=-Xmx4g", "x && return\nJVMFLAGS=OPTION"] {
+        assert!(
+            load(form)
+                .expect_err(form)
+                .to_string()
+                .contains("skipACL needs a shell")
+        );
+    }
+    assert!(load("JVMFLAGS=OPTION\nx && JVMFLAGS=\"$JVMFLAGS -Xmx4g\"").is_ok());
+}
+
+#[test]
+fn copy_of_debians_environment_does_not_move_the_folder() {
+    let files = [
+        ("environment", "ZOOCFGDIR=/no/such/conf"),
+        ("java.env", ". $ZOOCFGDIR/more"),
+        ("more", "JVMFLAGS=-Dzookeeper.snapCount=7"),
+    ];
+    assert_eq!(
+        load_beside(&files, &SystemProperties::default()).0.storage.snap_count,
+        7
+    );
+}
+
+#[test]
 fn line_that_may_set_anything_refuses_the_start() {
     for form in [
         "JVMFLAGS=\"-Xmx1g $(cat /options)\"",
@@ -169,6 +196,7 @@ fn line_that_may_set_anything_refuses_the_start() {
         "add() { JVMFLAGS+=\" $1\"; }; add OPTION",
         ". $(dirname $0)/more",
         ". <(x)",
+        "cd $ZOOCFGDIR && . ./more",
         ". $ZOOCFGDIR/java.env",
         "for file in /env.d/*; do . $file; done",
     ] {

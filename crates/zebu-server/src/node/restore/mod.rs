@@ -206,6 +206,9 @@ impl Work<'_> {
         if difference.changed > 0 {
             return Err(RestoreError::Interrupted("some nodes still differ from the snapshot"));
         }
+        if self.restoration.lacks_subtree() {
+            tracing::warn!(target: LOG_TARGET, nodes = difference.created, "clients kept deleting restored nodes, so nodes below those are missing; to get them, stop these clients and restore again");
+        }
         let elapsed_ms = u64::try_from(began.elapsed().as_millis()).unwrap_or(u64::MAX);
         tracing::info!(target: LOG_TARGET, elapsed_ms, kept = self.restoration.kept(), "the snapshot is restored");
         Ok(())

@@ -192,6 +192,14 @@ fn tree_differs(facts: &Facts<'_>) -> Option<Condition> {
         });
     }
     let zxid = tree.differs_since?;
+    if facts.shared.role() == ServerRole::Leader {
+        // The earlier leader may have been the damaged one. Only the followers can compare now.
+        return Some(Severity::Warning.because(
+            format!("the tree differs from that of an earlier leader, who wrote transaction {zxid}"),
+            "if most followers report a difference too, replace the data of this server; otherwise the earlier leader was \
+             damaged, and this warning ends when this server follows again",
+        ));
+    }
     Some(Severity::NotReady.because(
         format!("the tree differs from that of the leader who wrote transaction {zxid}"),
         "if the other servers agree with each other, stop this one, move its version-2 folders away, and start it \
