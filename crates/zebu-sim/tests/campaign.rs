@@ -172,6 +172,8 @@ fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
 /// - 57026651: the simulator left a gap in a Java server's unsynced log.
 /// - 58003052: a server with a wiped disk became leader again, because its former followers still named it as leader.
 /// - 7222: a winner waited for a half-broken voter, because the healthy one had already accepted the same epoch.
+/// - 142908: a healthy server was avoided, because it had joined the half-broken leader instead of leading.
+/// - 102195: the voters of a healthy winner never came at the same time.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -191,6 +193,8 @@ fn previously_failing_seeds_pass() {
         ("mixed", 57_026_651),
         ("flood", 58_003_052),
         ("lasting", 7222),
+        ("lasting", 142_908),
+        ("lasting-of-five", 102_195),
     ] {
         run(seed, plan(name)).unwrap();
     }

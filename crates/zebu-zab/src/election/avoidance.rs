@@ -250,12 +250,15 @@ impl Election {
         if notification.round == ASKING_ROUND {
             looking.received.remove(&from);
         }
-        // One failure says little about a winner that supports a better candidate, and so has probably not tried to lead,
-        // or about a leader that was stepping down when this server came to join it.
+        // One failure says little about a winner that supports a better candidate or follows another server, and so has
+        // probably not tried to lead, or about a leader that was stepping down when this server came to join it.
         let gave_way = |winner: &FailedWinner| {
             winner.attempts == 1
                 && match winner.epoch {
-                    Some(_) => vote.leader != from && vote.order(&winner.vote).is_gt(),
+                    Some(_) => {
+                        vote.leader != from
+                            && (vote.order(&winner.vote).is_gt() || notification.state == PeerState::Following)
+                    }
                     None => notification.state == PeerState::Looking,
                 }
         };
@@ -295,7 +298,7 @@ impl Election {
     }
 
     fn avoided_until(&self, avoidance: &Avoidance, candidate: Sid) -> Millis {
-        let ms = if self.attempts_of(candidate) == 0 {
+        let ms = if self.attempts_of(candidate) == 0 || self.is_tried_again(avoidance, candidate) {
             0
         } else if self.has_quorum_without(candidate, |sid| sid == self.me || avoidance.heard.contains_key(&sid)) {
             // Grow faster than the patience with the winner, and beyond `initLimit`, so that voters that give up at
@@ -316,6 +319,17 @@ impl Election {
             .since
             .plus(ms)
             .max(finalize_at.map_or(avoidance.since, |at| at.plus(1)))
+    }
+
+    /// Returns whether a quorum of other voters is about to try a candidate again that has failed repeatedly. No quorum
+    /// is left for anybody else then. And the candidate may be healthy: it may not receive all of their votes, and fail
+    /// for as long as its voters come at different times.
+    fn is_tried_again(&self, avoidance: &Avoidance, candidate: Sid) -> bool {
+        let votes_for_it = |sid| {
+            let held = avoidance.held.get(&sid);
+            held.is_some_and(|held| held.vote.leader == candidate && held.round >= self.round)
+        };
+        self.attempts_of(candidate) > 1 && self.members.all_quorums(votes_for_it)
     }
 
     /// Admits the candidates that are no longer avoided, and counts the votes for them.
@@ -355,9 +369,9 @@ impl Election {
         self.applies(Remedy::CompleteQuorum)
             && self.can_vote()
             && ballot.is_leading
-// A server that has lost its data trusts a leader that a quorum names. This server must not be part of that
-// quorum if it knows that the leader has been replaced.
-&& ballot.vote.peer_epoch >= i64::from(self.standing.current_epoch.0)
+            // A server that has lost its data trusts a leader that a quorum names. This server must not be part of that
+            // quorum if it knows that the leader has been replaced.
+            && ballot.vote.peer_epoch >= i64::from(self.standing.current_epoch.0)
             && ballot.vote.leader != self.me
             && !avoidance.avoided.contains(&ballot.vote.leader)
             && looking.finalize_at.is_none()
