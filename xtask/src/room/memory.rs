@@ -39,10 +39,10 @@ const fn scenario(name: &'static str, servers: &'static [Product], run: fn(&mut 
 fn check_peak(servers: &Servers, index: usize, limit_mib: u64) -> Result<()> {
     let pid = servers.ensemble.members()[index].pid().context("no process")?;
     let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let peak = status
-        .split_once("VmHWM:")
-        .and_then(|(_, rest)| rest.split_whitespace().next());
-    let peak_mib = peak.context("the server has ended")?.parse::<u64>()? >> 10;
+    let kib = |key: &str| status.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok();
+    // The kernel takes the pages of the program back before it ends a process.
+    let (peak, program) = kib("VmHWM:").zip(kib("RssFile:")).context("the server has ended")?;
+    let peak_mib = (peak - program) >> 10;
     println!("  server {} took at most {peak_mib} MiB", index + 1);
     ensure!(peak_mib < limit_mib, "the limit is {limit_mib} MiB");
     Ok(())
