@@ -55,6 +55,8 @@ pub mod code {
     pub const NOT_EMPTY: i32 = -111;
     /// The session has expired.
     pub const SESSION_EXPIRED: i32 = -112;
+    /// The server accepts no such write now.
+    pub const NOT_READ_ONLY: i32 = -119;
     /// The session has moved to another server.
     pub const SESSION_MOVED: i32 = -118;
 }

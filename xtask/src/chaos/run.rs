@@ -133,6 +133,7 @@ fn under_load(faults: &mut Faults, options: &Options, random: &mut Random, folde
     let servers: Vec<(u8, SocketAddr)> = members.map(|member| (member.sid(), member.client())).collect();
     let habits = Habits {
         think: Duration::from_millis(options.think_ms),
+        meets_full_disks: !options.without.contains(&super::Fault::FillDisk),
         ..Habits::RESTLESS
     };
     let clients = usize::try_from(options.clients)?;

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::client::{Event, Op, Session, Ticket, is_hang, is_nonsense};
+use crate::client::{Event, Op, Session, Ticket, code, is_hang, is_nonsense};
 use crate::history::{Outcome, Record, Request};
 use crate::random::Random;
 
@@ -15,6 +15,10 @@ use crate::random::Random;
 const BEFORE_NEXT: Duration = Duration::from_millis(30);
 /// The xid used in setWatches replies.
 const SET_WATCHES_XID: i32 = -8;
+/// The outcome of a write on full disks. The connection stays usable.
+const NO_ROOM: Outcome = Outcome::Rejected {
+    code: code::NOT_READ_ONLY,
+};
 /// Maximum number of watches per client. More watches would slow down each reconnect without testing anything new.
 const WATCHES_MAX: usize = 20;
 
@@ -48,6 +52,8 @@ pub struct Habits {
     /// Whether the client connects only to the servers listed in the [`CONFIG`] node, rereading the list whenever it
     /// changes.
     pub follows: bool,
+    /// Whether a quorum may lack disk space. Writes other than deletes may then be refused, and must have no effect.
+    pub meets_full_disks: bool,
 }
 
 impl Habits {
@@ -65,6 +71,7 @@ impl Habits {
         moves: true,
         ends: true,
         follows: false,
+        meets_full_disks: false,
     };
 
     /// Settings for sessions that survive every election and stay connected to one server for as long as possible.
@@ -79,6 +86,7 @@ impl Habits {
         moves: false,
         ends: false,
         follows: false,
+        meets_full_disks: false,
     };
 }
 
@@ -407,7 +415,7 @@ impl Client {
             }
             // Drop the connection if the outcome is unknown or the server rejected the request. After that, further
             // replies may never arrive, or may be impossible to match to their requests.
-            broken |= matches!(outcome, Outcome::Unknown | Outcome::Rejected { .. });
+            broken |= matches!(outcome, Outcome::Unknown | Outcome::Rejected { .. }) && outcome != NO_ROOM;
             if let Some(zxid) = outcome.zxid() {
                 held.zxid_seen = held.zxid_seen.max(zxid);
                 held.heard = sent;
@@ -471,6 +479,13 @@ impl Client {
                 self.unwatch(&event);
                 events.push(event);
             } else if reply.xid == xid {
+                let needs_room = matches!(
+                    op,
+                    Op::Create { .. } | Op::Set { .. } | Op::SetAcl { .. } | Op::Multi(_)
+                );
+                if reply.err == code::NOT_READ_ONLY && needs_room && self.habits.meets_full_disks {
+                    return Ok(NO_ROOM);
+                }
                 return Outcome::of(op, &reply).map_err(|error| format!("{error}: the answer to {op:?}"));
             } else if reply.xid != SET_WATCHES_XID {
                 return Err(format!(
