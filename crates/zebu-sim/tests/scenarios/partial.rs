@@ -177,13 +177,7 @@ fn a_half_broken_voter_does_not_keep_the_healthy_ones_apart() {
 #[test]
 fn a_full_leader_makes_way_for_a_voter_that_cannot_reach_it() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::serving(
-            seed,
-            Plan {
-                low_disk_ms_max: Some(1000),
-                ..plan(3)
-            },
-        )?;
+        let mut ensemble = Ensemble::serving(seed, plan(3))?;
         let leader = ensemble.leader()?;
         let [outside, _] = followers(leader);
         ensemble.impair(leader, Impairment::Refusing, 0);
