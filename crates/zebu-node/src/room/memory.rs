@@ -7,6 +7,9 @@
 /// Data may take half of a limit up to this size, and three quarters of the rest. The buffers have upper bounds, so
 /// they need a smaller part of a large limit.
 const HALVED_BYTES_MAX: u64 = 1 << 30;
+/// Memory that a small limit keeps free for the writes that are in flight when growth is refused. On a leader with many
+/// large writes, they have added more than 20 MiB.
+const IN_FLIGHT_MARGIN_BYTES: u64 = 64 << 20;
 
 /// The memory that a server uses, in bytes.
 #[derive(Clone, Copy, Debug, Default)]
@@ -50,7 +53,7 @@ impl MemoryShares {
         let is_near = |bytes: u64, max: u64| bytes > max / 5 * 4;
         is_near(used.tree + used.watches, self.data_bytes())
             || is_near(used.watches, self.watch_bytes(used.tree))
-            || is_near(used.process, self.limit)
+            || self.headroom(used.process) < self.limit / 16
     }
 
     /// Returns whether the tree must not grow. `before` is the previous result, which changes back only with a margin.
@@ -63,14 +66,15 @@ impl MemoryShares {
 
     /// Returns whether a process of this size must not take more memory for anything that can wait.
     #[must_use]
-    pub const fn is_critical(self, process: u64) -> bool {
+    pub fn is_critical(self, process: u64) -> bool {
         self.headroom(process) == 0
     }
 
     /// Returns by how many bytes a process of this size can grow before it [is critical](Self::is_critical).
     #[must_use]
-    pub const fn headroom(self, process: u64) -> u64 {
-        (self.limit / 8 * 7).saturating_sub(process)
+    pub fn headroom(self, process: u64) -> u64 {
+        let margin = (self.limit / 8).max((self.limit / 5).min(IN_FLIGHT_MARGIN_BYTES));
+        (self.limit - margin).saturating_sub(process)
     }
 
     /// Returns how many bytes the watches may take. Watches alone cannot stop writes, and a full tree leaves some room
@@ -124,7 +128,7 @@ mod tests {
         assert_eq!(judged(used(100, 0, 110)), (false, false));
         assert_eq!(judged(used(110, 0, 120)), (true, false));
         assert_eq!(judged(used(129, 0, 140)), (true, true));
-        assert_eq!(judged(used(10, 0, 210)), (true, false));
+        assert_eq!(judged(used(10, 0, 200)), (true, false));
         assert_eq!(judged(used(10, 0, 230)), (true, true));
         assert!(!MemoryShares::UNLIMITED.is_near(used(1 << 20, 1 << 20, 1 << 22)));
     }
