@@ -239,6 +239,8 @@ impl<O: Outside> Member<O> {
                 self.refuse_learner(out, id, why)
             }
             LearnerMessage::Revalidate { .. } | LearnerMessage::Request { .. } if is_ending => Ok(()),
+            // The followers' volumes may be just as full as this one. The request is ignored, like all later ones.
+            LearnerMessage::Request { .. } if self.node.is_handover_due() => self.hand_over_for_room(out),
             LearnerMessage::Revalidate { session, timeout_ms } => {
                 let (session, timeout_ms) = (*session, *timeout_ms);
                 let node = &mut self.node;

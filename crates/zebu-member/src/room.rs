@@ -120,7 +120,7 @@ impl<O: Outside> Member<O> {
     /// Decides which writes are refused, and informs the other servers of any change.
     pub(crate) fn watch_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         let room = out.host().room();
-        if room.disk == Shortage::None {
+        if room.disk == Shortage::None && !self.node.is_handover_due() {
             self.full_disk.handed_over_at = None;
         }
         match self.node.role() {
@@ -158,7 +158,8 @@ impl<O: Outside> Member<O> {
         let now = out.host().mono();
         let may_hand_over = may_fill_up && !is_handing_over && self.may_hand_over(leader, now);
         // The next leader has room for the writes that this one accepts until it has handed over.
-        let own = match may_hand_over || is_handing_over && self.full_disk.handed_over_at.is_some() {
+        let has_successor = may_hand_over || is_handing_over && self.full_disk.handed_over_at.is_some();
+        let own = match has_successor {
             true => Room {
                 lacks_memory: room.lacks_memory,
                 ..Room::PLENTY
@@ -171,11 +172,13 @@ impl<O: Outside> Member<O> {
             self.room_reports.refusing_since = None;
         }
         let absent_may_help = shortage >= Shortage::Disk && !is_handing_over && self.absent_may_help(leader);
-        self.node.limit_writes(shortage, own.log_bytes);
+        match has_successor {
+            true => self.node.limit_writes_until_handover(shortage, room.log_bytes),
+            false => self.node.limit_writes(shortage, room.log_bytes),
+        }
         self.announce(out, shortage);
         if may_hand_over && room.disk > Shortage::None {
-            self.full_disk.handed_over_at = Some(now);
-            return self.ask_peer(out, Peer::hand_over);
+            return self.hand_over_for_room(out);
         }
         if absent_may_help && self.is_time_to_make_way(now) {
             return self.ask_peer(out, Peer::hand_over);
@@ -184,6 +187,11 @@ impl<O: Outside> Member<O> {
             self.node.advance_zxid(out.host().now());
         }
         Ok(())
+    }
+
+    pub(crate) fn hand_over_for_room(&mut self, out: &mut O) -> Result<(), Stopped> {
+        self.full_disk.handed_over_at = Some(out.host().mono());
+        self.ask_peer(out, Peer::hand_over)
     }
 
     /// Returns whether the followers with room are a quorum without this server, and the last handover is long ago.

@@ -158,6 +158,8 @@ struct Common<C> {
     shortage: Shortage,
     /// How many bytes may wait in `history.log` before writes are refused.
     log_room_bytes: u64,
+    /// See [`Node::limit_writes_until_handover`].
+    hands_over_when_full: bool,
 }
 
 /// State that is specific to a server's current role.
@@ -269,6 +271,7 @@ impl<C: Connection> Node<C> {
                 clients: Clients::new(config.tick_ms),
                 shortage: Shortage::None,
                 log_room_bytes: u64::MAX,
+                hands_over_when_full: false,
             },
             duty: Duty::Looking,
         }

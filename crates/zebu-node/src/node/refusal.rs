@@ -25,6 +25,20 @@ impl<C: Connection> Node<C> {
     pub const fn limit_writes(&mut self, shortage: Shortage, log_bytes: u64) {
         self.common.shortage = shortage;
         self.common.log_room_bytes = log_bytes;
+        self.common.hands_over_when_full = false;
+    }
+
+    /// Like [`Node::limit_writes`], for a leader that hands over to servers with room when its disk is nearly full. A
+    /// client that writes more than `log_bytes` loses its connection a moment early, instead of being refused.
+    pub fn limit_writes_until_handover(&mut self, shortage: Shortage, log_bytes: u64) {
+        self.limit_writes(shortage, log_bytes);
+        self.common.hands_over_when_full = shortage < Shortage::Disk;
+    }
+
+    /// Returns whether the bytes that [`Node::limit_writes_until_handover`] allowed are used up.
+    #[must_use]
+    pub fn is_handover_due(&self) -> bool {
+        self.common.hands_over_when_full && self.shortage() == Shortage::Disk
     }
 
     /// Sets whether to refuse writes as on a nearly full disk. See [`Node::limit_writes`].
@@ -79,6 +93,7 @@ impl<C> Common<C> {
                 (shortage == Shortage::Exhausted).then_some(Refusal::Disconnect)
             }
             Shortage::Memory => grows(tree, op, body).then_some(Refusal::Error),
+            Shortage::Disk if self.hands_over_when_full => Some(Refusal::Disconnect),
             Shortage::Disk | Shortage::Exhausted => Some(Refusal::Error),
         }
     }

@@ -75,6 +75,15 @@ fn fast_writer_is_refused_before_the_next_measurement() {
 }
 
 #[test]
+fn fast_writer_is_disconnected_if_the_next_leader_has_room() {
+    let (mut bench, conn) = short_of(Shortage::None);
+    bench.node.limit_writes_until_handover(Shortage::None, 1000);
+    let got = bench.run(&conn, &[1, 2, 3].map(|xid| set(xid, "/a", &[0; 1000])));
+    assert_eq!(replies(&got), [(1, 0)]);
+    assert_eq!(got.last(), Some(&Got::ClosedAfterOutput));
+}
+
+#[test]
 fn refusal_on_a_learner_makes_no_transaction() {
     let mut members = Members::new(1, |_| {});
     let conn = members.client(0);
