@@ -5,18 +5,24 @@
 //! which starts zebu and Java ZooKeeper in the same way. A suite can therefore run against both and compare the
 //! replies.
 
+pub mod backup;
 pub mod bench;
 pub(crate) mod certificates;
 pub mod chaos;
+pub mod containers;
 pub mod context;
+pub mod dist;
 pub mod ensemble;
 pub mod fuzz;
 pub mod handover;
 pub mod install;
 pub mod interop;
 mod javac;
+pub mod leaders;
 pub mod limits;
+pub mod lock;
 pub mod migration;
+pub mod past;
 pub mod report;
 pub mod room;
 pub mod runner;

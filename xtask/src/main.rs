@@ -62,6 +62,18 @@ enum Command {
     Reconfig(reconfiguration::Options),
     /// Simulate a crash at each system call, and check that both zebu and Java can recover from the resulting files
     Handover(handover::Options),
+    #[command(flatten)]
+    Dist(xtask::dist::Command),
+    #[command(flatten)]
+    Containers(xtask::containers::Command),
+    #[command(flatten)]
+    Backup(xtask::backup::Command),
+    #[command(flatten)]
+    Past(xtask::past::Command),
+    #[command(flatten)]
+    Lock(xtask::lock::Command),
+    #[command(flatten)]
+    Leaders(xtask::leaders::Command),
     /// List the steps of `test`, each with its purpose and requirements
     Steps,
 }
@@ -82,6 +94,12 @@ fn main() -> ExitCode {
         Command::Migrate(options) => runner::migrate(&workspace, &options),
         Command::Reconfig(options) => runner::reconfig(&workspace, &options),
         Command::Handover(options) => handover::command(&workspace, &options),
+        Command::Dist(command) => command.run(&workspace),
+        Command::Containers(command) => command.run(&workspace),
+        Command::Backup(command) => command.run(&workspace),
+        Command::Past(command) => command.run(&workspace),
+        Command::Lock(command) => command.run(&workspace),
+        Command::Leaders(command) => command.run(&workspace),
         Command::Steps => {
             runner::list();
             Ok(true)

@@ -1,16 +1,22 @@
 //! The `zebu` command-line program.
 
+mod activity;
 mod allocator;
+mod backup;
 mod check_config;
 mod date;
 mod doctor;
+mod ensemble;
 mod exit_codes;
 mod health;
 mod inspect;
 mod log;
+mod manual;
 mod options;
+mod past;
 mod protection;
 mod purge;
+mod scripting;
 mod serve;
 mod shell;
 mod size;
@@ -48,6 +54,18 @@ enum Command {
     Shell(shell::Shell),
     Status(status::Status),
     Word(status::Word),
+    #[command(flatten)]
+    Activity(activity::Command),
+    #[command(flatten)]
+    Backup(backup::Command),
+    #[command(flatten)]
+    Ensemble(ensemble::Command),
+    #[command(flatten)]
+    Manual(manual::Command),
+    #[command(flatten)]
+    Past(past::Command),
+    #[command(flatten)]
+    Scripting(scripting::Command),
 }
 
 fn main() -> ExitCode {
@@ -60,6 +78,12 @@ fn main() -> ExitCode {
         Command::Purge(purge) => purge.run(),
         Command::Shell(shell) => shell.run(),
         Command::Status(status) => status.run(),
+        Command::Activity(command) => command.run(),
+        Command::Backup(command) => command.run(),
+        Command::Ensemble(command) => command.run(),
+        Command::Manual(command) => command.run(),
+        Command::Past(command) => command.run(),
+        Command::Scripting(command) => command.run(),
         Command::Word(word) => word.run(),
     }
 }

@@ -26,6 +26,22 @@ const EDGES: &[(&str, &[&str])] = &[
     ),
     ("zebu-link", &["zebu-proto", "zebu-tls", "zebu-sasl", "zebu-config"]),
     (
+        "zebu-backup",
+        &[
+            "zebu-proto",
+            "zebu-tree",
+            "zebu-zab",
+            "zebu-store",
+            "zebu-recovery",
+            "zebu-tls",
+            "zebu-sasl",
+            "zebu-http",
+            "zebu-client",
+            "zebu-config",
+            "zebu-link",
+        ],
+    ),
+    (
         "zebu-server",
         &[
             "zebu-tls",
@@ -50,6 +66,8 @@ const EDGES: &[(&str, &[&str])] = &[
             "zebu-store",
             "zebu-tls",
             "zebu-sasl",
+            "zebu-tree",
+            "zebu-backup",
             "zebu-client",
             "zebu-server",
         ],

@@ -2,11 +2,17 @@
 
 #![allow(clippy::unwrap_used, reason = "a test that fails says where")]
 
+mod activity;
+mod backup;
 mod check_config;
 mod descriptors;
 mod doctor;
+mod ensemble;
 mod log;
+mod manual;
 mod operators;
+mod past;
+mod scripting;
 mod scripts;
 mod serving;
 mod shell;

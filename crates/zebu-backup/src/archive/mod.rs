@@ -1,0 +1,1 @@
+//! The files of a backup, in a folder or an S3 bucket.

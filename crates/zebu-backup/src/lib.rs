@@ -1,0 +1,5 @@
+//! Backups, restores and the history of nodes.
+
+pub mod archive;
+pub mod past;
+pub mod save;

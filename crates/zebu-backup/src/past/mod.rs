@@ -1,0 +1,1 @@
+//! The tree at an earlier moment: sources, history and restores.

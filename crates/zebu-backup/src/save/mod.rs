@@ -1,0 +1,1 @@
+//! Takes backups of a running server or ensemble.

@@ -1,0 +1,12 @@
+//! Tests of backups under faults.
+
+/// Tests of backups under faults.
+#[derive(clap::Subcommand)]
+pub enum Command {}
+
+impl Command {
+    /// Runs the command.
+    pub fn run(self, _workspace: &crate::workspace::Workspace) -> anyhow::Result<bool> {
+        match self {}
+    }
+}
