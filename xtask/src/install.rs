@@ -1,11 +1,13 @@
-//! Installs the programs and libraries that steps need: Debian packages, a Python environment and Java libraries.
+//! Installs the programs and libraries that steps need: packages from Debian, conda-forge, PyPI and Maven.
 //!
 //! Everything is installed in the target folder, except for Debian packages.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::path::Path;
+use std::env;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -203,7 +205,8 @@ pub fn install(context: &Context, needs: &BTreeSet<Need>) -> Result<Tally> {
         };
         context.announce(&format!("{}: {state}", need.what()));
     }
-    install_packages(context, &absent)?;
+    let packages = absent.iter().flat_map(|need| need.packages());
+    install_packages(context, packages.copied().collect())?;
     for need in &absent {
         install_rest(context, *need).with_context(|| format!("cannot install {}", need.what()))?;
         if !need.is_present(context.workspace()) {
@@ -223,9 +226,113 @@ pub fn missing(workspace: &Workspace, needs: &[Need]) -> Option<String> {
     (!names.is_empty()).then(|| names.join(", "))
 }
 
-/// Installs the Debian packages for all missing requirements in a single command.
-fn install_packages(context: &Context, absent: &[Need]) -> Result<()> {
-    let packages: BTreeSet<&str> = absent.iter().flat_map(|need| need.packages()).copied().collect();
+/// Installs the missing programs from Debian. Each entry is a program, or the full path of a file, and its package.
+///
+/// # Errors
+/// When the installation fails or needs root.
+pub fn debian(context: &Context, programs: &[(&str, &str)]) -> Result<()> {
+    let absent = programs.iter().filter(|(program, _)| find(program).is_none());
+    install_packages(context, absent.map(|(_, package)| *package).collect())?;
+    require(programs)
+}
+
+/// Checks for the same entries as [`debian`], but installs nothing.
+///
+/// # Errors
+/// When programs are missing. The message names all of them.
+pub fn require(programs: &[(&str, &str)]) -> Result<()> {
+    let absent: BTreeSet<String> = programs
+        .iter()
+        .filter(|(program, _)| find(program).is_none())
+        .map(|(program, package)| format!("\n  {program} (Debian package: {package})"))
+        .collect();
+    if !absent.is_empty() {
+        bail!("install these missing programs first:{}", String::from_iter(absent));
+    }
+    Ok(())
+}
+
+/// Looks for a program in the folders of `PATH`. A full path only has to exist.
+pub fn find(program: &str) -> Option<PathBuf> {
+    env::split_paths(&env::var_os("PATH").unwrap_or_default())
+        .map(|folder| folder.join(program))
+        .find(|path| path.is_file())
+}
+
+/// Returns the path of a program: the one in `PATH`, or else the one of a conda-forge package.
+///
+/// # Errors
+/// When the program is missing and cannot be installed.
+pub fn program(context: &Context, name: &str, conda_package: &str) -> Result<PathBuf> {
+    if let Some(path) = find(name) {
+        return Ok(path);
+    }
+    let folder = conda(context, &[conda_package]).with_context(|| format!("the program {name} is missing"))?;
+    Ok(folder.join(name))
+}
+
+/// Installs conda-forge packages (`name=version`) in the target folder, once. Returns the folder of their programs.
+///
+/// # Errors
+/// When `micromamba` is missing or fails.
+pub fn conda(context: &Context, packages: &[&str]) -> Result<PathBuf> {
+    environment(context, "conda-forge", packages, |folder| {
+        let micromamba = find("micromamba").context("the program micromamba is missing")?;
+        let create = [
+            "create",
+            "--yes",
+            "--override-channels",
+            "--channel=conda-forge",
+            "--prefix",
+        ];
+        context.run(Command::new(micromamba).args(create).arg(folder).args(packages))
+    })
+}
+
+/// Installs PyPI packages (`name==version`) in the target folder, once. Returns the folder of their programs.
+///
+/// # Errors
+/// When Python cannot create the environment, or pip cannot download a package.
+pub fn pypi(context: &Context, packages: &[&str]) -> Result<PathBuf> {
+    environment(context, "PyPI", packages, |folder| {
+        context
+            .run(Command::new("python3").args(["-m", "venv"]).arg(folder))
+            .context("python3 with its module venv is needed (Debian package: python3-venv)")?;
+        let install = ["install", "--disable-pip-version-check", "--no-compile"];
+        context.run(Command::new(folder.join("bin/pip")).args(install).args(packages))
+    })
+}
+
+/// Calls `create` unless an earlier call succeeded. The folder is named after the packages and their versions.
+fn environment(
+    context: &Context,
+    registry: &str,
+    packages: &[&str],
+    create: impl FnOnce(&Path) -> Result<String>,
+) -> Result<PathBuf> {
+    let name = packages.join("-").replace("==", "-").replace('=', "-");
+    let tools = context.workspace().target().join("tools");
+    fs::create_dir_all(&tools).with_context(|| format!("cannot make {}", tools.display()))?;
+    // Steps run side by side, and may need the same packages.
+    let lock = File::create(tools.join(format!("{name}.lock")))?;
+    lock.lock()?;
+    let folder = tools.join(name);
+    // An environment contains its own path, so it cannot be renamed when it is complete.
+    let complete = folder.join(".complete");
+    if !complete.exists() {
+        let what = format!("{} from {registry}", packages.join(" "));
+        context.announce(&format!("{what}, into {}", folder.display()));
+        if folder.exists() {
+            fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
+        }
+        create(&folder).with_context(|| format!("cannot install {what}"))?;
+        File::create(complete)?;
+    }
+    Ok(folder.join("bin"))
+}
+
+/// Installs Debian packages in a single command.
+fn install_packages(context: &Context, packages: BTreeSet<&str>) -> Result<()> {
     if packages.is_empty() {
         return Ok(());
     }
@@ -234,6 +341,9 @@ fn install_packages(context: &Context, absent: &[Need]) -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         bail!("run this first, as root: apt-get install --yes --no-install-recommends {list}");
     }
+    // `apt-get update` does not wait for its lock, so steps that run side by side take turns.
+    static APT: Mutex<()> = Mutex::new(());
+    let _turn = APT.lock().unwrap_or_else(PoisonError::into_inner);
     context.announce(&format!("Debian packages: {list}"));
     // Wait for the package lock, which another process may hold for a while.
     let patience = "DPkg::Lock::Timeout=300";
@@ -339,6 +449,15 @@ mod tests {
             let text = fs::read_to_string(pom).unwrap();
             assert!(text.contains(&expected), "{text}");
         }
+    }
+
+    #[test]
+    fn every_missing_program_is_named_with_its_package() {
+        let error = require(&[("zebu-a", "one"), ("sh", "dash"), ("/zebu/b", "two")]).unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "install these missing programs first:\n  /zebu/b (Debian package: two)\n  zebu-a (Debian package: one)"
+        );
     }
 
     #[test]

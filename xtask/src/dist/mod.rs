@@ -1,5 +1,9 @@
 //! Builds and tests what users install.
 
+mod release;
+
+pub use release::{Arch, Binary, VERSION};
+
 /// Builds and tests what users install.
 #[derive(clap::Subcommand)]
 pub enum Command {}
