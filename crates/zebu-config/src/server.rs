@@ -80,6 +80,12 @@ pub struct Config {
     /// Memory that the server may use, in bytes (`memoryLimitInKb`). `None` for the limit of the control group or the
     /// process; 0 for no limit.
     pub memory_limit_bytes: Option<u64>,
+    /// How long a member without a leader keeps the connections of its clients, in milliseconds (`holdClientsMs`).
+    /// `None` for the default; 0 closes them at once.
+    pub hold_clients_ms: Option<u64>,
+    /// How long a zebu leader may be silent before it is replaced, in milliseconds (`silenceLimitMs`). `None` for the
+    /// default, which depends on `syncLimit`; 0 leaves it to `syncLimit`.
+    pub silence_limit_ms: Option<u64>,
     /// Ensemble members and the settings for connections between them. A standalone server has no members.
     pub ensemble: Ensemble,
     /// Settings for the admin server, which offers administration and monitoring over HTTP.
@@ -158,6 +164,8 @@ impl Config {
             audit: Audit::default(),
             disk_reserve_bytes: None,
             memory_limit_bytes: None,
+            hold_clients_ms: None,
+            silence_limit_ms: None,
             ensemble: Ensemble::default(),
             admin: Admin {
                 enabled: false,

@@ -327,4 +327,24 @@ pub(super) static KEYS: &[Key] = &[
         },
     )
     .about("true: a leader sends packets without a delay (TCP_NODELAY)"),
+    used(
+        "holdClientsMs",
+        Prefixed,
+        Set::Count {
+            range: [0, INT_MAX],
+            unit: "milliseconds",
+            set: |d, ms| d.config.hold_clients_ms = Some(u64::from(ms)),
+        },
+    )
+    .about("how long a server without a leader keeps the connections of its clients; 0 closes them at once; exists only in zebu"),
+    used(
+        "silenceLimitMs",
+        Prefixed,
+        Set::Count {
+            range: [0, INT_MAX],
+            unit: "milliseconds",
+            set: |d, ms| d.config.silence_limit_ms = Some(u64::from(ms)),
+        },
+    )
+    .about("silence after which zebu servers replace a zebu leader; a fifth of syncLimit and at least 1 s if it is not set; 0 leaves it to syncLimit; exists only in zebu"),
 ];
