@@ -254,7 +254,7 @@ fn choose(only: &[String]) -> Result<Vec<&'static Step>> {
 }
 
 /// Runs a standalone command, such as `cargo xtask crash`, as if it were a single test step. Returns whether it passed.
-fn run_alone(
+pub(crate) fn run_alone(
     workspace: &Workspace,
     name: &'static str,
     what: &str,

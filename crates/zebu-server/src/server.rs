@@ -263,6 +263,16 @@ impl Server {
         self.shared.stop();
     }
 
+    /// Describes the server to an operator: its role, and its most severe condition if it has any.
+    #[must_use]
+    pub fn status(&self) -> String {
+        let role = self.shared.role();
+        match crate::ops::metrics::conditions::current(&self.shared).first() {
+            Some(condition) => format!("{role}: {condition}"),
+            None => role.to_string(),
+        }
+    }
+
     /// Logs what this server and its threads are doing, at level `info`, with the target `zebu_server::report`.
     ///
     /// This function never waits for other threads or the disk, so it works even when the server is stuck.
