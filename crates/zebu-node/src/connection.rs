@@ -49,6 +49,8 @@ pub struct Answered {
     pub zxid: Zxid,
     /// When the request was read from the socket.
     pub received: Millis,
+    /// The same moment in nanoseconds. Only statistics use it.
+    pub received_ns: u64,
     /// When the node started handling the request.
     pub taken: Millis,
     /// Length of the request frame, in bytes.

@@ -754,14 +754,29 @@ impl<C: Connection> WatchTable<C> {
     ///
     /// A watch that changes between two calls may be missed or reported twice.
     pub fn walk(&self, cursor: &mut WatchCursor, count: usize, mut found: impl FnMut(&C, &Arc<str>)) -> bool {
+        self.walk_lists(cursor, count, false, &mut found)
+    }
+
+    /// Like [`WatchTable::walk`], for child watches.
+    pub fn walk_children(&self, cursor: &mut WatchCursor, count: usize, mut found: impl FnMut(&C, &Arc<str>)) -> bool {
+        self.walk_lists(cursor, count, true, &mut found)
+    }
+
+    fn walk_lists(
+        &self,
+        cursor: &mut WatchCursor,
+        count: usize,
+        of_children: bool,
+        found: &mut impl FnMut(&C, &Arc<str>),
+    ) -> bool {
         let next = self.watches.scan(cursor.0, count, |_, watch| {
-            let is_data = match watch.list {
-                List::Data => true,
-                List::Child => false,
-                List::Recursive => self.find(watch.path, watch.conn, List::Data).is_none(),
+            let is_wanted = match watch.list {
+                List::Data => !of_children,
+                List::Child => of_children,
+                List::Recursive => !of_children && self.find(watch.path, watch.conn, List::Data).is_none(),
             };
             if let (Some(watching), Some(path)) = (self.connections.get(watch.conn), self.paths.get(watch.path))
-                && is_data
+                && is_wanted
                 && !watching.has_ended
             {
                 found(&watching.conn, &path.text);

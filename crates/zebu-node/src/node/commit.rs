@@ -275,6 +275,7 @@ impl<C: Connection> Common<C> {
             xid: queued.xid,
             zxid,
             received: queued.received,
+            received_ns: queued.received_ns,
             taken: queued.taken,
             bytes: queued.bytes,
         };
@@ -339,6 +340,7 @@ impl<C: Connection> Common<C> {
                     xid: queued.xid,
                     zxid,
                     received: queued.received,
+                    received_ns: queued.received_ns,
                     taken: queued.taken,
                     bytes: queued.bytes,
                 },

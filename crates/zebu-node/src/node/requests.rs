@@ -27,6 +27,8 @@ pub struct ClientRequests {
     pub frames: RequestBatch,
     /// When the requests were read from the socket.
     pub received: Millis,
+    /// The same moment in nanoseconds. Only statistics use it.
+    pub received_ns: u64,
 }
 
 impl ClientRequests {
@@ -38,6 +40,7 @@ impl ClientRequests {
             ids: conn.ids(),
             frames: RequestFrame::all(bytes).collect(),
             received,
+            received_ns: received.0.saturating_mul(1_000_000),
         }
     }
 }
@@ -86,6 +89,7 @@ pub(super) struct Queued {
     pub(super) xid: Xid,
     pub(super) op: i32,
     pub(super) received: Millis,
+    pub(super) received_ns: u64,
     /// When the node received the request.
     pub(super) taken: Millis,
     /// Frame length in bytes.
@@ -172,6 +176,7 @@ impl<C: Connection> Node<C> {
             ids,
             frames,
             received,
+            received_ns,
         } = requests;
         let Some(key) = self.common.clients.key(*conn) else {
             return Abandoned {
@@ -212,6 +217,7 @@ impl<C: Connection> Node<C> {
                 xid: frame.xid,
                 op: frame.op,
                 received: *received,
+                received_ns: *received_ns,
                 taken: now.mono,
                 bytes: frame.bytes(),
                 kind,

@@ -25,6 +25,15 @@ impl Clock {
         Millis(u64::try_from(instant.duration_since(self.start).as_millis()).unwrap_or(u64::MAX))
     }
 
+    /// Converts `instant` to nanoseconds since this clock was created.
+    pub(crate) fn ns_at(&self, instant: Instant) -> u64 {
+        u64::try_from(instant.duration_since(self.start).as_nanos()).unwrap_or(u64::MAX)
+    }
+
+    pub(crate) fn ns(&self) -> u64 {
+        self.ns_at(Instant::now())
+    }
+
     pub(crate) fn now(&self) -> Now {
         self.now_at(Instant::now())
     }

@@ -97,6 +97,8 @@ struct Turn<'a> {
     is_touched: bool,
     ids: Arc<[Id]>,
     now: Millis,
+    /// The same moment in nanoseconds.
+    now_ns: u64,
     /// Requests to submit to the node thread.
     submitted: RequestBatch,
     received: u64,
@@ -139,7 +141,8 @@ impl Requests {
             return (0, Flow::Wait);
         }
         self.waits_for_room = None;
-        let now = shared.clock.mono();
+        let now_ns = shared.clock.ns();
+        let now = Millis(now_ns / 1_000_000);
         let throttled_since = self.throttled_since;
         let waited_ms = throttled_since.map(|since| now.since(since));
         let mut turn = Turn {
@@ -151,6 +154,7 @@ impl Requests {
             is_touched: false,
             ids: conn.ids(),
             now,
+            now_ns,
             submitted: RequestBatch::default(),
             received: 0,
             is_throttled: false,
@@ -437,7 +441,7 @@ impl Turn<'_> {
         let zxid = held.replica.tree().last_zxid();
         tally.report_to_connection(&mut held.queue, zxid, self.now);
         drop(held);
-        tally.report_to_server();
+        tally.report_to_server(self.shared.clock.ns().saturating_sub(self.now_ns));
         self.received += tally.answers() as u64;
         if flow == Flow::Wait {
             self.conn.close(Close::AfterOutput);
@@ -545,6 +549,7 @@ impl Turn<'_> {
             ids: self.ids.clone(),
             frames,
             received: self.now,
+            received_ns: self.now_ns,
         }));
     }
 }

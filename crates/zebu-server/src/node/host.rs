@@ -147,7 +147,7 @@ impl Host for ServerHost {
     }
 
     fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<ConnHandle>, &mut Replies) -> R) -> R {
-        self.replies.now = self.shared.clock.mono();
+        self.replies.set_time(Instant::now());
         let (mut replica, waited_since) = match self.shared.replica.try_write() {
             Some(replica) => (replica, None),
             None => {

@@ -173,7 +173,7 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
 fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEvent>) -> Result<bool, Stopped> {
     let started = Instant::now();
     let now = shared.clock.now_at(started);
-    driver.host().replies.now = now.mono;
+    driver.host().replies.set_time(started);
     driver.host().times.begin(now);
     let mut is_stopping = false;
     for event in events.drain(..) {

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Instant;
 
 use zebu_node::{Answered, ClientRequests, Close, Connection as _, Outputs, Rope, SessionHandle};
 use zebu_proto::client::ConnectResponse;
@@ -18,7 +19,7 @@ use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
 use crate::telemetry::audit::Journal;
 use crate::telemetry::slow::SlowRequests;
-use crate::telemetry::stats::{Reading, Replies as ReplyStats, Run};
+use crate::telemetry::stats::{Reading, Replies as ReplyStats, Run, fine};
 
 const LOG_TARGET: &str = "zebu_server::replies";
 
@@ -40,6 +41,7 @@ pub(crate) struct Replies {
     hopeless: Vec<SocketAddr>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
+    now_ns: u64,
     /// Zxid of the last applied transaction. When a client creates a session, this zxid is recorded in the statistics
     /// of its connection. Updated after each transaction and before each client handshake.
     last_zxid: Zxid,
@@ -185,6 +187,7 @@ impl Replies {
             noted: VecDeque::new(),
             hopeless: Vec::new(),
             now: shared.clock.mono(),
+            now_ns: shared.clock.ns(),
             last_zxid: Zxid::ZERO,
             answers: 0,
             answered_bytes: 0,
@@ -200,6 +203,12 @@ impl Replies {
             audit: shared.audit.clone().map(Journal::new),
             slow: SlowRequests::new(&shared.config),
         }
+    }
+
+    /// Sets the timestamp for the next batch of replies.
+    pub(crate) fn set_time(&mut self, instant: Instant) {
+        self.now_ns = self.shared.clock.ns_at(instant);
+        self.now = Millis(self.now_ns / 1_000_000);
     }
 
     /// Collects data from an event for the statistics and the slow-request log. Call this before the event is handled.
@@ -242,13 +251,14 @@ impl Replies {
             true => &stats.read_latency,
             false => &stats.update_latency,
         };
-        latencies.add(latency_ms, 1);
+        latencies.add(fine::from_ms(latency_ms), 1);
         let answered = Answered {
             op: OpCode::CreateSession.code(),
             is_refused: false,
             xid: Xid(0),
             zxid: self.last_zxid,
             received,
+            received_ns: 0,
             taken: self.now,
             bytes: 0,
         };
@@ -260,13 +270,14 @@ impl Replies {
     /// Records a request in the server and connection statistics.
     fn count_answer(&mut self, conn: &ConnHandle, answered: Answered) {
         let latency_ms = self.now.since(answered.received);
+        let latency = fine::from_ns(self.now_ns.saturating_sub(answered.received_ns));
         self.answers += 1;
         self.answered_bytes += answered.bytes;
         let stats = &self.shared.stats;
         if OpCode::is_client_write(answered.op) {
-            self.update_latency.add(&stats.update_latency, latency_ms);
+            self.update_latency.add(&stats.update_latency, latency);
         } else {
-            self.read_latency.add(&stats.read_latency, latency_ms);
+            self.read_latency.add(&stats.read_latency, latency);
             self.waiting_read.add(&stats.node.waiting_read_ms, latency_ms);
         }
         self.by_operation

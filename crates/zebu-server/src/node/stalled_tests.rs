@@ -12,6 +12,7 @@ use zebu_testkit::socket::{connect, read_all, word};
 use zebu_testkit::wait::until;
 
 use crate::state::events::NodeEvent;
+use crate::telemetry::stats::fine;
 use crate::testing::end_of;
 use crate::{Config, ExitCode, Server};
 
@@ -249,7 +250,7 @@ fn latency_is_measured_until_the_reply() {
     let mut client = Session::new(running.address, 30_000);
     running.hold_up(&mut client, &Op::set("/", b"x", -1), 50);
     assert_eq!(client.reply().unwrap().err, 0);
-    let latency = || running.server.shared.stats.update_latency.read();
+    let latency = || fine::whole_ms(&running.server.shared.stats.update_latency.read());
     until("it is counted", || latency().count > 0);
     assert!(latency().max >= 50, "{}", latency().max);
 }

@@ -221,6 +221,7 @@ mod tests {
             ids: Arc::new([]),
             frames: RequestFrame::all(&frame).collect(),
             received: Millis(0),
+            received_ns: 0,
         })
     }
 

@@ -5,7 +5,7 @@ use zebu_proto::client::RequestFrame;
 use zebu_proto::{Millis, Xid, Zxid};
 
 use crate::connection::outbox::Queue;
-use crate::telemetry::stats::{Collected, Reading, Replies, ServerStats};
+use crate::telemetry::stats::{Collected, Reading, Replies, ServerStats, fine};
 
 /// The replies and events that were queued under one lock.
 pub(super) struct Tally<'a> {
@@ -61,6 +61,7 @@ impl<'a> Tally<'a> {
             xid,
             zxid,
             received: now,
+            received_ns: 0,
             taken: now,
             bytes: 0,
         };
@@ -71,7 +72,7 @@ impl<'a> Tally<'a> {
 
     /// Updates the statistics of the server. Call this once, after the locks are released.
     #[inline]
-    pub(super) fn report_to_server(&mut self) {
+    pub(super) fn report_to_server(&mut self, latency_ns: u64) {
         let stats = self.stats;
         if self.packets() > 0 {
             stats.sent.add(self.packets());
@@ -83,7 +84,7 @@ impl<'a> Tally<'a> {
                 .add((self.events.event_bytes - length_prefixes) as u64);
         }
         if self.answers > 0 {
-            stats.read_latency.add(0, self.answers as u64);
+            stats.read_latency.add(fine::from_ns(latency_ns), self.answers as u64);
             self.replies.report(stats);
             self.sizes.report(&stats.reads);
         }

@@ -5,7 +5,7 @@ use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame};
 use zebu_proto::{ErrorCode, OpCode};
 
 use super::{Flow, Handled, Turn};
-use crate::telemetry::stats::Reading;
+use crate::telemetry::stats::{Reading, fine};
 
 const LOG_TARGET: &str = "zebu_server::requests::throttled";
 
@@ -66,7 +66,7 @@ impl Turn<'_> {
         } else {
             &stats.read_latency
         };
-        latency.add(waited_ms, 1);
+        latency.add(fine::from_ms(waited_ms), 1);
         let zxid = self.shared.replica.read().tree().last_zxid();
         let mut queue = self.conn.outbox.lock();
         queue.stats.received += 1;
@@ -77,6 +77,7 @@ impl Turn<'_> {
             xid: frame.xid,
             zxid,
             received: self.now,
+            received_ns: self.now_ns,
             taken: self.now,
             bytes: frame.bytes(),
         };

@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use zebu_proto::Millis;
 
 use crate::state::shared::Shared;
+use crate::telemetry::stats::fine;
 
 /// Minimum time between recorded points, in milliseconds.
 const INTERVAL_MS: u64 = 1000;
@@ -15,7 +16,7 @@ const POINTS_MAX: usize = 300;
 
 /// A chart data point: monotonic time, read count, total read latency, write count and total write latency. Times are
 /// in milliseconds. The counters are cumulative since startup or the last reset.
-type Point = [u64; 5];
+type Point = (u64, u64, f64, u64, f64);
 
 /// The latest points, oldest first.
 #[derive(Default)]
@@ -28,7 +29,7 @@ impl History {
         let mut points = self.0.lock();
         if points
             .back()
-            .is_some_and(|last| now.since(Millis(last[0])) < INTERVAL_MS)
+            .is_some_and(|last| now.since(Millis(last.0)) < INTERVAL_MS)
         {
             return;
         }
@@ -36,7 +37,13 @@ impl History {
             points.pop_front();
         }
         let (reads, writes) = (shared.stats.read_latency.read(), shared.stats.update_latency.read());
-        points.push_back([now.0, reads.count, reads.total, writes.count, writes.total]);
+        points.push_back((
+            now.0,
+            reads.count,
+            fine::to_ms(reads.total),
+            writes.count,
+            fine::to_ms(writes.total),
+        ));
     }
 
     pub(super) fn read(&self, shared: &Shared) -> Value {

@@ -9,7 +9,7 @@ use zebu_proto::Sid;
 use super::{Console, members};
 use crate::ops::metrics::conditions;
 use crate::state::shared::{ServerRole, Shared};
-use crate::telemetry::stats::Reading;
+use crate::telemetry::stats::{Reading, fine};
 
 /// Handles the `status` request. The values come from the same sources as the replies to four-letter words.
 pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
@@ -27,7 +27,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>) -> Value {
     };
     let members = members::members(shared, console, leader, zxid);
     let warning = conditions::summary(shared);
-    let requests = |reading: Reading| json!({ "count": reading.count, "totalMs": reading.total });
+    let requests = |reading: Reading| json!({ "count": reading.count, "totalMs": fine::to_ms(reading.total) });
     json!({
         "server": {
             "id": shared.config.is_distributed().then(|| shared.config.server_id.map(|sid| sid.0)),

@@ -12,6 +12,7 @@ use super::table::{Number, Source, rows};
 use super::view::{Figures, View};
 use crate::base::java_text::{Decimal, version};
 use crate::state::shared::{ServerRole, Shared};
+use crate::telemetry::stats::fine;
 
 /// A value in the `mntr` reply.
 #[derive(Clone, Debug, PartialEq)]
@@ -70,7 +71,7 @@ pub(crate) fn values(shared: &Shared) -> Vec<(String, Value)> {
             Source::Counter(read) => values.put(row.name, Number::from(read(&view)).into()),
             Source::Summary(read) => values.summary(row.name, &read(&view)),
             Source::Detailed(read) => values.detailed(row.name, &read(&view)),
-            Source::Histogram(_) => {}
+            Source::Histogram(_) | Source::Info(_) => {}
             Source::DetailedBy(read) => {
                 for (label, figures) in read(&view) {
                     values.detailed(&by(&label, row.name), &figures);
@@ -115,8 +116,11 @@ impl Values {
     }
 
     fn summary(&mut self, name: &str, figures: &Figures) {
-        let reading = &figures.reading;
-        self.put(&format!("avg_{name}"), Value::Decimal(reading.average()));
+        let (reading, average) = match figures.is_fine {
+            true => (fine::whole_ms(&figures.reading), fine::average_ms(&figures.reading)),
+            false => (figures.reading, figures.reading.average()),
+        };
+        self.put(&format!("avg_{name}"), Value::Decimal(average));
         let numbers = [
             ("min", reading.min),
             ("max", reading.max),
@@ -130,7 +134,8 @@ impl Values {
 
     fn detailed(&mut self, name: &str, figures: &Figures) {
         self.summary(name, figures);
-        let [half, _, p95, p99, p999] = figures.quantiles.unwrap_or_default();
+        let unit = if figures.is_fine { fine::PER_MS } else { 1 };
+        let [half, _, p95, p99, p999] = figures.quantiles.unwrap_or_default().map(|value| value / unit);
         for (part, number) in [("p50", half), ("p95", p95), ("p99", p99), ("p999", p999)] {
             self.put(&format!("{part}_{name}"), Number::from(number).into());
         }

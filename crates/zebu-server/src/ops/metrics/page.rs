@@ -7,6 +7,7 @@ use zebu_config::MetricNames;
 
 use super::table::{Metric, Number, Source, Unit};
 use super::view::{Figures, Histogram, SHARES, View};
+use crate::telemetry::stats::fine;
 
 /// Format and contents of the metrics page that a collector requested.
 #[derive(Debug, Default)]
@@ -51,6 +52,11 @@ impl Page<'_> {
                 if let Some(number) = read(view) {
                     self.add(row.name, Kind::Gauge, &help, |samples| samples.put("", &[], number));
                 }
+            }
+            Source::Info(read) => {
+                let texts = read(view);
+                let labels: Vec<Label<'_>> = texts.iter().map(|(name, text)| (*name, text.as_str())).collect();
+                self.add(row.name, Kind::Gauge, &help, |samples| samples.put("", &labels, 1));
             }
             Source::GaugeBy(read) => self.numbers_by(row.name, Kind::Gauge, &help, &read(view)),
             Source::Counter(read) => self.add(row.name, Kind::Counter, &help, |samples| {
@@ -175,17 +181,21 @@ impl Samples<'_> {
     /// quantile is `NaN` if nothing was measured in that time.
     fn figures(&mut self, figures: &Figures, shares: &[usize], label: Option<&str>) {
         let reading = &figures.reading;
+        let exact = |value: u64| match figures.is_fine {
+            true => Number::Decimal(fine::to_ms(value)),
+            false => value.into(),
+        };
         let labels: Vec<Label<'_>> = label.map(|label| (KEY, label)).into_iter().collect();
         for place in shares {
             let share = SHARES[*place].to_string();
             let labels = [&labels[..], &[("quantile", &share)]].concat();
             match figures.recent_quantiles {
-                Some(quantiles) => self.put("", &labels, quantiles[*place]),
+                Some(quantiles) => self.put("", &labels, exact(quantiles[*place])),
                 None => self.put("", &labels, "NaN"),
             }
         }
         self.put("_count", &labels, reading.count);
-        self.put("_sum", &labels, reading.total);
+        self.put("_sum", &labels, exact(reading.total));
     }
 
     fn histogram(&mut self, histogram: &Histogram) {

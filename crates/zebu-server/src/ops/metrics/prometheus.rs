@@ -42,14 +42,36 @@ pub(crate) fn page(shared: &Shared, wanted: &Wanted) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::telemetry::stats::fine;
     use crate::{Config, Server};
+
+    #[test]
+    fn latency_below_a_millisecond_is_visible_and_whole_numbers_stay_whole() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        server.shared.stats.read_latency.add(fine::from_ns(93_750), 1);
+        let text = page(&server.shared, &Wanted::default()) + &crate::ops::metrics::mntr(&server.shared);
+        for line in [
+            "zebu_read_latency_seconds_bucket{le=\"0.0000625\"} 0",
+            "zebu_read_latency_seconds_bucket{le=\"0.000125\"} 1",
+            "zebu_read_latency_seconds_bucket{le=\"0.001\"} 1",
+            "zebu_read_latency_seconds_bucket{le=\"16.384\"} 1",
+            "readlatency{quantile=\"0.5\"} 0.09375",
+            "zk_min_latency\t0",
+            "zk_avg_latency\t0.0938",
+            "zk_max_latency\t1",
+            "zk_p99_readlatency\t0",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line}");
+        }
+    }
 
     #[test]
     fn quantiles_forget_old_values_and_sums_do_not() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let stats = &server.shared.stats;
-        stats.read_latency.add(5, 1);
+        stats.read_latency.add(fine::from_ms(5), 1);
         let has = |sample: &str| page(&server.shared, &Wanted::default()).contains(&format!("\n{sample}\n"));
         assert!(has("readlatency{quantile=\"0.5\"} 5"));
         for _ in 0..10 {

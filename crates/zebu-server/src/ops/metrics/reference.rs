@@ -8,7 +8,7 @@ use super::table::{JAVA, Metric, OTHERS, Servers, Source, Unit, rows};
 
 fn kind(row: &Metric) -> &'static str {
     match row.source {
-        Source::Gauge(_) => "gauge",
+        Source::Gauge(_) | Source::Info(_) => "gauge",
         Source::GaugeBy(_) => "gauge by `key`",
         Source::Counter(_) => "counter",
         Source::CounterBy(_) => "counter by `key`",

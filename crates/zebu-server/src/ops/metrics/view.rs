@@ -10,7 +10,7 @@ use zebu_proto::Zxid;
 use super::quotas::{self, Quota};
 use crate::state::links::leader_stats::{LeaderStats, Sizes};
 use crate::state::shared::{ServerRole, Shared};
-use crate::telemetry::stats::{Distribution, Reading, ServerStats};
+use crate::telemetry::stats::{Distribution, Reading, ServerStats, fine};
 
 /// The quantiles that are computed for a summary metric, from the median to the 99.9th percentile.
 pub(crate) const SHARES: [f64; 5] = [0.5, 0.9, 0.95, 0.99, 0.999];
@@ -23,9 +23,10 @@ pub(crate) struct View<'a> {
     pub(super) role: ServerRole,
     /// Milliseconds since the server started.
     pub(super) now_ms: u64,
-    /// Latency of all requests.
+    /// Latency of all requests, in the unit of [`fine`].
     pub(super) latency: Reading,
     pub(super) nodes: usize,
+    pub(super) zxid: Zxid,
     /// The last applied transaction and the digest of the tree after it. `None` if digests are turned off.
     pub(super) digest: Option<(Zxid, u64)>,
     pub(super) data_bytes: u64,
@@ -39,7 +40,7 @@ pub(crate) struct View<'a> {
 
 impl<'a> View<'a> {
     pub(crate) fn new(shared: &'a Shared) -> Self {
-        let (nodes, data_bytes, ephemerals, digest) = {
+        let (nodes, data_bytes, ephemerals, digest, zxid) = {
             let replica = shared.replica.read();
             let tree = replica.tree();
             let digest = tree.settings().digest.then(|| (tree.last_zxid(), tree.digest()));
@@ -50,6 +51,7 @@ impl<'a> View<'a> {
                 tree.data_bytes() + 1,
                 tree.ephemeral_count(),
                 digest,
+                replica.reported_zxid(),
             )
         };
         let (watches, fired) = {
@@ -64,6 +66,7 @@ impl<'a> View<'a> {
             now_ms: shared.clock.mono().0,
             latency: shared.stats.latency(),
             nodes,
+            zxid,
             digest,
             data_bytes,
             ephemerals,
@@ -95,6 +98,8 @@ pub(crate) struct Figures {
     /// Like `quantiles`, but covering only the last few minutes. `None` if quantiles are not tracked, or if nothing was
     /// measured in that time.
     pub(super) recent_quantiles: Option<[u64; SHARES.len()]>,
+    /// Whether the values are in the unit of [`fine`], and must be reported in milliseconds.
+    pub(super) is_fine: bool,
 }
 
 impl Figures {
@@ -108,7 +113,15 @@ impl Figures {
         },
         quantiles: Some([0; SHARES.len()]),
         recent_quantiles: None,
+        is_fine: false,
     };
+
+    pub(super) fn of_fine(distribution: &Distribution) -> Self {
+        Self {
+            is_fine: true,
+            ..distribution.into()
+        }
+    }
 
     /// Converts microseconds to milliseconds. Minimum, maximum and quantiles are rounded down, as in Java ZooKeeper.
     pub(super) fn to_ms(self) -> Self {
@@ -123,6 +136,7 @@ impl Figures {
             },
             quantiles: self.quantiles.map(to_ms),
             recent_quantiles: self.recent_quantiles.map(to_ms),
+            is_fine: false,
         }
     }
 }
@@ -133,6 +147,7 @@ impl From<&Distribution> for Figures {
             reading: distribution.read(),
             quantiles: Some(distribution.quantiles(SHARES)),
             recent_quantiles: distribution.recent_quantiles(SHARES),
+            is_fine: false,
         }
     }
 }
@@ -143,6 +158,7 @@ impl From<Reading> for Figures {
             reading,
             quantiles: None,
             recent_quantiles: None,
+            is_fine: false,
         }
     }
 }
@@ -160,6 +176,12 @@ impl Histogram {
     /// Creates a histogram from values in milliseconds. Bucket bounds range from 1 ms to 16 s.
     pub(super) fn of_ms(distribution: &Distribution) -> Self {
         Self::new(distribution, 0, 14, 1e3)
+    }
+
+    /// Creates a histogram from values in the unit of [`fine`]. Bucket bounds range from 2 µs to 16 s, and include
+    /// those of [`Histogram::of_ms`].
+    pub(super) fn of_fine(distribution: &Distribution) -> Self {
+        Self::new(distribution, 1, 24, fine::from_ms(1000) as f64)
     }
 
     /// Creates a histogram from values in microseconds. Bucket bounds range from 16 µs to 16 s.

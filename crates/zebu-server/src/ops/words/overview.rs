@@ -12,6 +12,7 @@ use crate::connection::conn::Conn;
 use crate::ops::metrics::conditions;
 use crate::state::links::leader_stats::Sizes;
 use crate::state::shared::{ServerRole, Shared};
+use crate::telemetry::stats::fine;
 
 /// Answers `srvr` with an overview of the server. Source: `StatCommand`, `ServerStats.toString`.
 pub(super) fn server(shared: &Shared) -> String {
@@ -51,9 +52,9 @@ fn numbers(shared: &Shared, out: &mut String) {
     let _ = write!(
         out,
         "Latency min/avg/max: {}/{}/{}\nReceived: {}\nSent: {}\nConnections: {connections}\nOutstanding: {}\nZxid: {zxid}\nMode: {}\nNode count: {nodes}\n",
-        latency.min,
-        Decimal(latency.average()),
-        latency.max,
+        fine::whole_ms(&latency).min,
+        Decimal(fine::average_ms(&latency)),
+        fine::whole_ms(&latency).max,
         stats.received.get(),
         stats.sent.get(),
         shared.clients.limits.outstanding(),

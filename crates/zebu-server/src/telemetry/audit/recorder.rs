@@ -238,6 +238,7 @@ mod tests {
             ids: ids.clone(),
             frames: RequestFrame::all(&frames).collect(),
             received: Millis(received),
+            received_ns: 0,
         });
     }
 

@@ -339,6 +339,7 @@ mod tests {
             xid: Xid(1),
             zxid: Zxid(zxid),
             received: Millis(100),
+            received_ns: 0,
             taken: Millis(110),
             bytes: 10,
         }

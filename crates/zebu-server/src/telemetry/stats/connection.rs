@@ -81,6 +81,7 @@ mod tests {
             xid: Xid(3),
             zxid: Zxid(4),
             received: Millis(5),
+            received_ns: 0,
             taken: Millis(0),
             bytes: 6,
         };

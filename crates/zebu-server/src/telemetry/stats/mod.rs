@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 mod clients_ahead;
 mod connection;
+pub(crate) mod fine;
 mod learners;
 mod namespaces;
 mod quotas;
@@ -42,9 +43,9 @@ pub(crate) struct ServerStats {
     /// Total size in bytes of the watch events sent to clients, excluding length prefixes.
     pub(crate) event_bytes: Counter,
     pub(crate) reply_sizes: Sizes,
-    /// Time from receiving a read request to answering it, in milliseconds.
+    /// Time from receiving a read request to answering it, in the unit of [`fine`].
     pub(crate) read_latency: Distribution,
-    /// Time from receiving a write request to answering it, in milliseconds.
+    /// Time from receiving a write request to answering it, in the unit of [`fine`].
     pub(crate) update_latency: Distribution,
     pub(crate) ops: OpCounts,
     pub(crate) connections: ConnectionCounts,
@@ -254,7 +255,7 @@ pub(crate) struct Startup {
 }
 
 impl ServerStats {
-    /// Returns the latency of all requests, both reads and writes.
+    /// Returns the latency of all requests, both reads and writes, in the unit of [`fine`].
     pub(crate) fn latency(&self) -> Reading {
         let mut all = self.read_latency.read();
         all.merge(&self.update_latency.read());

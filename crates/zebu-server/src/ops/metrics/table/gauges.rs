@@ -8,6 +8,7 @@ use super::{Metric, Number, Source, gauge, row};
 use crate::base::procfs;
 use crate::ops::metrics::quotas::Quota;
 use crate::ops::metrics::view::View;
+use crate::telemetry::stats::fine;
 
 pub(super) static ROWS: &[Metric] = &[
     gauge("ephemerals_count", Count, All, "Ephemeral nodes", |view| {
@@ -25,7 +26,7 @@ pub(super) static ROWS: &[Metric] = &[
         Ms,
         All,
         "Average time from receiving a request to answering it",
-        |view| Some(Number::Decimal(view.latency.average())),
+        |view| Some(Number::Decimal(fine::average_ms(&view.latency))),
     ),
     gauge(
         "min_proposal_size",
@@ -143,7 +144,7 @@ pub(super) static ROWS: &[Metric] = &[
         Ms,
         All,
         "Shortest time from receiving a request to answering it",
-        |view| some(view.latency.min),
+        |view| some(fine::whole_ms(&view.latency).min),
     ),
     gauge(
         "max_file_descriptor_count",
@@ -205,7 +206,7 @@ pub(super) static ROWS: &[Metric] = &[
         Ms,
         All,
         "Longest time from receiving a request to answering it",
-        |view| some(view.latency.max),
+        |view| some(fine::whole_ms(&view.latency).max),
     ),
     gauge(
         "outstanding_tls_handshake",

@@ -84,6 +84,8 @@ pub(super) enum Source {
     /// The current state; `None` if it is unknown.
     Gauge(fn(&View<'_>) -> Option<Number>),
     GaugeBy(fn(&View<'_>) -> Vec<(String, Number)>),
+    /// Texts, as the labels of a gauge that is always 1. They appear only on the Prometheus page.
+    Info(fn(&View<'_>) -> Vec<(&'static str, String)>),
     /// A number that only increases until `srst` resets it.
     Counter(fn(&View<'_>) -> u64),
     CounterBy(fn(&View<'_>) -> Vec<(String, Number)>),

@@ -7,7 +7,7 @@ use zebu_proto::OpCode;
 use super::Servers::{All, Leader};
 use super::Unit::{Bytes, Count, Ms, Seconds, Us};
 use super::{Metric, Number, Source, counter, gauge, row, summary};
-use crate::base::clock;
+use crate::base::{clock, java_text};
 use crate::ops::metrics::conditions;
 use crate::ops::metrics::view::{Figures, Histogram, View};
 
@@ -185,15 +185,57 @@ pub(super) static ZEBU: &[Metric] = &[
         "The transaction to which `tree_digest` belongs",
         |view| view.digest.map(|(zxid, _)| Number::Whole(zxid.0)),
     ),
+    row(
+        "zebu_build_info",
+        Count,
+        "Always 1. The labels `version` and `zookeeper_version` name this release, and the one that it behaves like",
+        Source::Info(|_| {
+            let like = java_text::version().split('-').next().unwrap_or_default().to_owned();
+            vec![
+                ("version", env!("CARGO_PKG_VERSION").to_owned()),
+                ("zookeeper_version", like),
+            ]
+        }),
+    ),
+    row(
+        "zebu_server_info",
+        Count,
+        "Always 1. The label `id` is the server id, and `role` is leader, follower, observer, standalone, read-only or looking",
+        Source::Info(|view| {
+            let id = view.shared.config.server_id.map_or(0, |sid| sid.0);
+            vec![("id", id.to_string()), ("role", view.role.name().to_owned())]
+        }),
+    ),
+    gauge(
+        "zebu_serving",
+        Count,
+        All,
+        "1 if this server serves clients, also if only with reads; otherwise 0",
+        |view| Some(u64::from(view.shared.serves_clients()).into()),
+    ),
+    gauge(
+        "zebu_last_zxid",
+        Count,
+        All,
+        "The zxid that `srvr` shows. Prometheus stores it exactly up to epoch 2,097,151",
+        |view| Some(view.zxid.0.into()),
+    ),
+    gauge(
+        "zebu_epoch",
+        Count,
+        All,
+        "The epoch of `zebu_last_zxid`, which grows with each new leader",
+        |view| Some((view.zxid.0 >> 32).into()),
+    ),
     histogram(
         "zebu_read_latency_seconds",
         "Time from receiving to answering a request other than a write",
-        |view| Histogram::of_ms(&view.stats.read_latency),
+        |view| Histogram::of_fine(&view.stats.read_latency),
     ),
     histogram(
         "zebu_write_latency_seconds",
         "Time from receiving to answering a write or the request for a new session",
-        |view| Histogram::of_ms(&view.stats.update_latency),
+        |view| Histogram::of_fine(&view.stats.update_latency),
     ),
     histogram(
         "zebu_log_flush_seconds",

@@ -222,7 +222,7 @@ pub(super) static DETAILED: &[Metric] = &[
         "updatelatency",
         Ms,
         "Time from receiving to answering a write or the request for a new session of a client of this server",
-        |view| of(&view.stats.update_latency),
+        |view| Figures::of_fine(&view.stats.update_latency),
     ),
     no_detailed("local_write_committed_time_ms", AT_ONCE),
     detailed(
@@ -235,7 +235,7 @@ pub(super) static DETAILED: &[Metric] = &[
         "readlatency",
         Ms,
         "Time from receiving to answering any other request",
-        |view| of(&view.stats.read_latency),
+        |view| Figures::of_fine(&view.stats.read_latency),
     ),
     detailed(
         "quorum_ack_latency",
@@ -306,7 +306,7 @@ pub(super) static DETAILED: &[Metric] = &[
         "write_commitproc_time_ms",
         Ms,
         "The same as `updatelatency`: a write is in one queue only",
-        |view| of(&view.stats.update_latency),
+        |view| Figures::of_fine(&view.stats.update_latency),
     ),
 ];
 
