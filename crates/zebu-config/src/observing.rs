@@ -1,8 +1,12 @@
 //! Settings for the server log, the audit log and OpenTelemetry span export.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tracing::level_filters::LevelFilter;
+use zebu_proto::Secret;
+
+pub(crate) mod otel;
 
 /// Settings for the server's diagnostic log. This library does not set up logging, so the program that runs the server,
 /// such as `zebu serve`, must apply these settings.
@@ -32,6 +36,22 @@ pub struct Spans {
     pub endpoint: Option<String>,
     /// Sampling rate: one write in N is exported (`otlp.sampleRate`). Slow requests are always exported.
     pub sample_rate: u32,
+    /// Whether nothing is exported even if there is an endpoint (`OTEL_SDK_DISABLED`).
+    pub is_disabled: bool,
+    /// Attributes that describe this server. They take precedence over the server's own (`OTEL_RESOURCE_ATTRIBUTES`).
+    pub resource: BTreeMap<String, String>,
+    /// HTTP headers for the collector (`OTEL_EXPORTER_OTLP_HEADERS`).
+    pub headers: Vec<(String, Secret)>,
+    /// Whether messages are compressed (`OTEL_EXPORTER_OTLP_COMPRESSION`).
+    pub uses_gzip: bool,
+    /// Time limit for sending one message (`OTEL_EXPORTER_OTLP_TIMEOUT`).
+    pub timeout_ms: u32,
+    /// How long requests are collected for one message (`OTEL_BSP_SCHEDULE_DELAY`).
+    pub delay_ms: u32,
+    /// Maximum number of requests that wait for export (`OTEL_BSP_MAX_QUEUE_SIZE`).
+    pub queue_max: usize,
+    /// Maximum number of requests in one message (`OTEL_BSP_MAX_EXPORT_BATCH_SIZE`).
+    pub batch_max: usize,
 }
 
 impl Default for Spans {
@@ -39,6 +59,14 @@ impl Default for Spans {
         Self {
             endpoint: None,
             sample_rate: 1000,
+            is_disabled: false,
+            resource: BTreeMap::new(),
+            headers: Vec::new(),
+            uses_gzip: false,
+            timeout_ms: 2000,
+            delay_ms: 1000,
+            queue_max: 1024,
+            batch_max: 1024,
         }
     }
 }
@@ -46,11 +74,16 @@ impl Default for Spans {
 /// Returns the URL to which spans are sent, given the base URL of a collector. Returns `None` if zebu does not support
 /// the URL.
 pub(crate) fn spans_endpoint(collector: &str) -> Option<String> {
-    let uri: http::Uri = collector.parse().ok()?;
+    Some(format!("{}/v1/traces", collector_url(collector)?.trim_end_matches('/')))
+}
+
+/// Returns `url` without credentials, or `None` if zebu does not support the URL.
+fn collector_url(url: &str) -> Option<String> {
+    let uri: http::Uri = url.parse().ok()?;
     let is_usable = uri.scheme_str() == Some("http") && uri.host().is_some() && uri.query().is_none();
     // Omit the user name and password, because the URL is written to the log.
     let server = uri.authority()?.as_str().rsplit('@').next()?;
-    is_usable.then(|| format!("http://{server}{}/v1/traces", uri.path().trim_end_matches('/')))
+    is_usable.then(|| format!("http://{server}{}", uri.path()))
 }
 
 /// Settings for the audit log, which contains one line for each change that a client makes.

@@ -77,6 +77,7 @@ impl Reading {
         };
         let mut draft = Draft::new(base, notices);
         draft.config.admin.enabled = true;
+        draft.config.spans = properties.spans;
         draft.config.file = path.map(Path::to_owned);
         let named = properties.list.into_iter().map(|it| (it.name, it.value.into()));
         // Java turns each unknown key of `zoo.cfg` into a system property.

@@ -11,6 +11,7 @@ use zebu_proto::text::decode;
 pub(crate) use self::unevaluated::Unevaluated;
 use crate::error::ConfigError;
 use crate::notice::{Notice, NoticeKind, Place};
+use crate::observing::{Spans, otel};
 use crate::shell::{Assigned, Outlook, UNKNOWN, Variables};
 use crate::text::read_bytes;
 
@@ -100,6 +101,8 @@ pub(crate) struct Properties {
     pub(crate) unevaluated: Vec<Unevaluated>,
     /// Errors from files with options that cannot be read.
     pub(crate) errors: Vec<ConfigError>,
+    /// The settings from the variables `OTEL_*`. Keys and properties take precedence.
+    pub(crate) spans: Spans,
 }
 
 /// A system property.
@@ -146,7 +149,8 @@ impl SystemProperties {
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let variables = VARIABLES
             .into_iter()
-            .chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT, logging::VARIABLE]);
+            .chain([NO_AUTOCREATE, SOURCED, OTLP_ENDPOINT, logging::VARIABLE])
+            .chain(otel::names());
         Self {
             variables: variables.filter_map(|name| Some((name, variable(name)?))).collect(),
             ..Self::default()
@@ -228,7 +232,11 @@ impl SystemProperties {
             let disabled = property(place, "zookeeper.datadir.autocreate=false");
             properties.list.push(disabled);
         }
-        if let Some((place, collector)) = given(OTLP_ENDPOINT).filter(|(_, value)| !value.is_empty()) {
+        let known = |name| given(name).filter(|(_, value)| !value.is_empty() && !value.contains(UNKNOWN));
+        properties.spans = otel::read(known, &mut properties.notices);
+        if let Some((place, collector)) = given(OTLP_ENDPOINT).filter(|(_, value)| !value.is_empty())
+            && known(otel::TRACES_ENDPOINT).is_none()
+        {
             let endpoint = property(place, &format!("zookeeper.otlp.endpoint={collector}"));
             properties.list.push(endpoint);
         }

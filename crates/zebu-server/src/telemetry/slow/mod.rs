@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use zebu_config::Config;
 use zebu_node::{Answered, Now};
 use zebu_proto::txn::Txn;
-use zebu_proto::{Millis, OpCode, SessionId, WallMillis, Zxid};
+use zebu_proto::{ErrorCode, Millis, OpCode, SessionId, WallMillis, Zxid};
 
 use self::spans::{Exporter, Traced};
 use crate::telemetry::audit::path_of;
@@ -86,6 +86,8 @@ struct Found {
 struct Observed {
     operation: String,
     path: Option<String>,
+    /// Why the request failed, such as `NoNode`.
+    error: Option<String>,
     session: SessionId,
     peer: SocketAddr,
 }
@@ -106,7 +108,7 @@ impl SlowRequests {
         let sample_rate = u64::from(spans.sample_rate.max(1));
         Self {
             threshold_ms: config.slow_request_ms.map_or(u64::MAX, std::num::NonZeroU64::get),
-            exporter: spans.endpoint.as_deref().and_then(Exporter::start),
+            exporter: Exporter::start(config),
             sample_rate,
             until_sample: sample_rate,
             prepared: Marks::default(),
@@ -196,6 +198,9 @@ impl SlowRequests {
             request: Observed {
                 operation: name_of(answered.op),
                 path: txn.and_then(path_of).map(shortened),
+                error: txn
+                    .and_then(error_of)
+                    .or_else(|| answered.is_refused.then(|| "Refused".to_owned())),
                 session,
                 peer,
             },
@@ -303,6 +308,18 @@ fn name_of(op: i32) -> String {
     let mut name = format!("{op:?}");
     name[..1].make_ascii_lowercase();
     name
+}
+
+/// Returns the name of the error with which a write has failed.
+fn error_of(txn: &Txn) -> Option<String> {
+    match txn {
+        // In a failed multi, the operations before the one at fault have the code 0.
+        Txn::Multi(parts) => parts.iter().find_map(error_of),
+        Txn::Error { err } if *err != 0 => {
+            Some(ErrorCode::from_i32(*err).map_or_else(|| err.to_string(), |code| format!("{code:?}")))
+        }
+        _ => None,
+    }
 }
 
 fn shortened(path: &str) -> String {

@@ -5,33 +5,34 @@
 //!
 //! Source: the OTLP specification 1.x, and `trace.proto` of OpenTelemetry.
 
+use std::collections::BTreeMap;
+use std::io::{self, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use fastrand::Rng;
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper::{Request, Uri, header};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
+use zebu_config::{Config, Spans};
 use zebu_proto::WallMillis;
 
 use super::Observed;
+use crate::base::procfs;
 use crate::base::random::random_seed;
 
 const LOG_TARGET: &str = "zebu_server::slow::spans";
 
-/// Maximum number of requests in the exporter's queue.
-const WAITING_MAX: usize = 1024;
-/// How long the exporter collects requests before sending them as a batch.
-const COLLECT: Duration = Duration::from_secs(1);
-/// Timeout for sending one message to the collector. It also applies during shutdown.
-const SEND_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a stopping server waits for the last spans to be sent.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Minimum interval between log messages about lost spans.
 const REPORT_INTERVAL: Duration = Duration::from_secs(600);
 
@@ -48,24 +49,46 @@ pub(super) struct Traced {
 pub(super) struct Exporter {
     requests: Option<SyncSender<Traced>>,
     lost: Arc<AtomicU64>,
-    thread: Option<JoinHandle<()>>,
+    /// Disconnects when the thread has ended.
+    ended: Receiver<()>,
+}
+
+/// Where and how spans are sent.
+struct Collector {
+    endpoint: Uri,
+    settings: Spans,
+    /// The attributes that describe this server.
+    resource: Vec<Value>,
 }
 
 impl Exporter {
-    /// Starts exporting spans to the `endpoint` URL. Returns `None` if the URL is invalid or the thread cannot be
-    /// started.
-    pub(super) fn start(endpoint: &str) -> Option<Self> {
-        let endpoint: Uri = endpoint.parse().ok()?;
-        let (requests, received) = sync_channel(WAITING_MAX);
+    /// Starts exporting spans. Returns `None` if no collector is configured or the thread cannot be started.
+    pub(super) fn start(config: &Config) -> Option<Self> {
+        let settings = config.spans.clone();
+        let collector = Collector {
+            endpoint: settings
+                .endpoint
+                .as_ref()
+                .filter(|_| !settings.is_disabled)?
+                .parse()
+                .ok()?,
+            resource: resource(config),
+            settings,
+        };
+        let (requests, received) = sync_channel(config.spans.queue_max);
+        let (running, ended) = sync_channel(0);
         let lost = Arc::new(AtomicU64::new(0));
         let counted = lost.clone();
         let thread = std::thread::Builder::new().name("zebu-spans".into());
-        let thread = thread.spawn(move || run(&endpoint, &received, &counted));
+        let thread = thread.spawn(move || {
+            run(&collector, &received, &counted);
+            drop(running);
+        });
         match thread {
-            Ok(thread) => Some(Self {
+            Ok(_) => Some(Self {
                 requests: Some(requests),
                 lost,
-                thread: Some(thread),
+                ended,
             }),
             Err(error) => {
                 tracing::warn!(target: LOG_TARGET, %error, "span export is disabled: cannot start the exporter thread");
@@ -89,14 +112,35 @@ impl Exporter {
 impl Drop for Exporter {
     fn drop(&mut self) {
         self.requests = None;
-        if let Some(thread) = self.thread.take() {
-            // Ignore a panic in the thread: the server can run without spans.
-            let _ = thread.join();
-        }
+        // A silent collector must not hold up the stop, whatever the time limit for a message is.
+        let _ = self.ended.recv_timeout(STOP_TIMEOUT);
     }
 }
 
-fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
+/// Returns the attributes that describe this server.
+fn resource(config: &Config) -> Vec<Value> {
+    let host = procfs::kernel("hostname").unwrap_or_else(|| "localhost".to_owned());
+    let id = config.server_id.map(|sid| sid.0.to_string());
+    let instance = id.as_ref().map_or_else(|| host.clone(), |id| format!("{host}/{id}"));
+    let mut all = BTreeMap::from([
+        ("service.name", "zebu"),
+        ("service.version", env!("CARGO_PKG_VERSION")),
+        ("service.instance.id", instance.as_str()),
+        ("host.name", host.as_str()),
+    ]);
+    all.extend(id.as_deref().map(|id| ("zookeeper.server.id", id)));
+    all.extend(
+        config
+            .spans
+            .resource
+            .iter()
+            .map(|(key, value)| (key.as_str(), value.as_str())),
+    );
+    all.into_iter().map(|(key, value)| attribute(key, value)).collect()
+}
+
+fn run(collector: &Collector, requests: &Receiver<Traced>, lost: &AtomicU64) {
+    let Collector { endpoint, settings, .. } = collector;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = match runtime {
         Ok(runtime) => runtime,
@@ -110,9 +154,9 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
         let mut spans = Vec::new();
         let mut count = 1;
         add_spans(&first, &mut random, &mut spans);
-        let deadline = Instant::now() + COLLECT;
+        let deadline = Instant::now() + Duration::from_millis(settings.delay_ms.into());
         let mut is_over = false;
-        while count < WAITING_MAX as u64 && !is_over {
+        while count < settings.batch_max as u64 && !is_over {
             match requests.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(next) => {
                     add_spans(&next, &mut random, &mut spans);
@@ -123,7 +167,11 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
             }
         }
         let sent = runtime.block_on(async {
-            let sent = tokio::time::timeout(SEND_TIMEOUT, post(endpoint, message(&spans).to_string()));
+            let request = request(collector, &spans).map_err(|error| error.to_string())?;
+            let sent = tokio::time::timeout(
+                Duration::from_millis(settings.timeout_ms.into()),
+                post(endpoint, request),
+            );
             sent.await.unwrap_or_else(|_late| Err("no answer in time".to_owned()))
         });
         let error = sent.err();
@@ -140,8 +188,31 @@ fn run(endpoint: &Uri, requests: &Receiver<Traced>, lost: &AtomicU64) {
     runtime.shutdown_background();
 }
 
+/// Returns the HTTP request that delivers `spans`.
+fn request(collector: &Collector, spans: &[Value]) -> io::Result<Request<Full<Bytes>>> {
+    let Collector {
+        endpoint,
+        settings,
+        resource,
+    } = collector;
+    let mut request = Request::post(endpoint.path())
+        .header(header::HOST, endpoint.authority().map_or("", |server| server.as_str()))
+        .header(header::CONTENT_TYPE, "application/json");
+    for (name, value) in &settings.headers {
+        request = request.header(name, value.reveal());
+    }
+    let mut body = message(resource, spans).to_string().into_bytes();
+    if settings.uses_gzip {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&body)?;
+        body = encoder.finish()?;
+        request = request.header(header::CONTENT_ENCODING, "gzip");
+    }
+    request.body(body.into()).map_err(io::Error::other)
+}
+
 /// Sends a message to the collector.
-async fn post(endpoint: &Uri, message: String) -> Result<(), String> {
+async fn post(endpoint: &Uri, request: Request<Full<Bytes>>) -> Result<(), String> {
     let (host, port) = (endpoint.host().unwrap_or_default(), endpoint.port_u16().unwrap_or(80));
     let bare = host.trim_start_matches('[').trim_end_matches(']');
     let socket = TcpStream::connect((bare, port))
@@ -150,14 +221,10 @@ async fn post(endpoint: &Uri, message: String) -> Result<(), String> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket))
         .await
         .map_err(|error| error.to_string())?;
-    let connection = tokio::spawn(connection);
-    let request = Request::post(endpoint.path())
-        .header(header::HOST, format!("{host}:{port}"))
-        .header(header::CONTENT_TYPE, "application/json")
-        .body(Full::new(Bytes::from(message)))
-        .map_err(|error| error.to_string())?;
+    // Dropping the set closes the connection, also after a timeout.
+    let mut driving = tokio::task::JoinSet::new();
+    driving.spawn(connection);
     let response = sender.send_request(request).await;
-    connection.abort();
     match response.map_err(|error| error.to_string())?.status() {
         status if status.is_success() => Ok(()),
         status => Err(format!("the collector answered with status {status}")),
@@ -165,9 +232,9 @@ async fn post(endpoint: &Uri, message: String) -> Result<(), String> {
 }
 
 /// Returns an `ExportTraceServiceRequest` message that contains these spans.
-fn message(spans: &[Value]) -> Value {
+fn message(resource: &[Value], spans: &[Value]) -> Value {
     json!({ "resourceSpans": [{
-        "resource": { "attributes": [attribute("service.name", "zebu")] },
+        "resource": { "attributes": resource },
         "scopeSpans": [{
             "scope": { "name": "zebu-server", "version": env!("CARGO_PKG_VERSION") },
             "spans": spans,
@@ -179,6 +246,8 @@ fn message(spans: &[Value]) -> Value {
 fn add_spans(request: &Traced, random: &mut Rng, spans: &mut Vec<Value>) {
     const SERVER: u8 = 2;
     const INTERNAL: u8 = 1;
+    const STATUS_OK: u8 = 1;
+    const STATUS_ERROR: u8 = 2;
     // OpenTelemetry does not allow all-zero ids.
     let mut id = || format!("{:016x}", random.u64(1..));
     let (trace, parent) = (id() + &id(), id());
@@ -203,6 +272,7 @@ fn add_spans(request: &Traced, random: &mut Rng, spans: &mut Vec<Value>) {
     let Observed {
         operation,
         path,
+        error,
         session,
         peer,
     } = &request.request;
@@ -211,6 +281,12 @@ fn add_spans(request: &Traced, random: &mut Rng, spans: &mut Vec<Value>) {
         attribute("client.address", &peer.ip().to_string()),
     ];
     attributes.extend(path.as_deref().map(|path| attribute("zookeeper.path", path)));
+    attributes.push(attribute("zookeeper.result", error.as_deref().unwrap_or("Ok")));
+    attributes.extend(error.as_deref().map(|error| attribute("error.type", error)));
+    let status = match error {
+        None => json!({ "code": STATUS_OK }),
+        Some(error) => json!({ "code": STATUS_ERROR, "message": error }),
+    };
     spans.push(json!({
         "traceId": trace,
         "spanId": parent,
@@ -219,6 +295,7 @@ fn add_spans(request: &Traced, random: &mut Rng, spans: &mut Vec<Value>) {
         "startTimeUnixNano": nanos(begin),
         "endTimeUnixNano": nanos(now),
         "attributes": attributes,
+        "status": status,
     }));
 }
 
@@ -232,14 +309,22 @@ mod tests {
     use std::net::TcpListener;
 
     use zebu_proto::SessionId;
+    use zebu_testkit::client::{Op, Session};
 
     use super::*;
+
+    fn start(endpoint: String) -> Exporter {
+        let mut config = Config::default();
+        config.spans.endpoint = Some(endpoint);
+        Exporter::start(&config).unwrap()
+    }
 
     fn traced(path: &str) -> Traced {
         Traced {
             request: Observed {
                 operation: "create".into(),
                 path: Some(path.to_owned()),
+                error: None,
                 session: SessionId(1),
                 peer: ([127, 0, 0, 1], 1).into(),
             },
@@ -255,16 +340,16 @@ mod tests {
         }
     }
 
-    /// Accepts one HTTP request, and returns its first line and its body.
+    /// Accepts one HTTP request, and returns its head and its body.
     fn receive(collector: &TcpListener) -> (String, Value) {
         let (socket, _) = collector.accept().unwrap();
         let mut reader = BufReader::new(socket);
-        let mut first = String::new();
-        reader.read_line(&mut first).unwrap();
+        let mut head = String::new();
         let mut length = 0;
         loop {
             let mut line = String::new();
             reader.read_line(&mut line).unwrap();
+            head += &line;
             let line = line.trim().to_ascii_lowercase();
             if let Some(value) = line.strip_prefix("content-length: ") {
                 length = value.parse().unwrap();
@@ -277,20 +362,24 @@ mod tests {
         reader.read_exact(&mut body).unwrap();
         let answer = b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}";
         reader.get_mut().write_all(answer).unwrap();
-        (first, serde_json::from_slice(&body).unwrap())
+        let body = match head.contains("content-encoding: gzip") {
+            true => serde_json::from_reader(flate2::read::GzDecoder::new(&body[..])),
+            false => serde_json::from_slice(&body),
+        };
+        (head, body.unwrap())
     }
 
     #[test]
     fn collector_receives_a_request_with_its_stages() {
         let collector = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let endpoint = format!("http://{}/v1/traces", collector.local_addr().unwrap());
-        let exporter = Exporter::start(&endpoint).unwrap();
+        let exporter = start(endpoint);
         exporter.add(traced("/a\n\"}"));
         // Dropping the exporter sends the spans that are still in its queue.
         let dropping = std::thread::spawn(move || drop(exporter));
-        let (first, body) = receive(&collector);
+        let (head, body) = receive(&collector);
         dropping.join().unwrap();
-        assert_eq!(first, "POST /v1/traces HTTP/1.1\r\n");
+        assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
         let spans = body["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
         let shown: Vec<_> = spans
             .iter()
@@ -314,10 +403,42 @@ mod tests {
     }
 
     #[test]
+    fn spans_name_the_server_and_the_result() {
+        let collector = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::for_test(dir.path());
+        config.spans = Spans {
+            endpoint: Some(format!("http://{}/", collector.local_addr().unwrap())),
+            sample_rate: 1,
+            resource: [("service.name".to_owned(), "locks".to_owned())].into(),
+            headers: vec![("key".to_owned(), "secret".into())],
+            uses_gzip: true,
+            delay_ms: 60_000,
+            timeout_ms: 60_000,
+            batch_max: 2,
+            ..Spans::default()
+        };
+        let server = crate::Server::start(config).unwrap();
+        let mut client = Session::new(server.client_address(), 30_000);
+        client.ask(&Op::create("/a", b""));
+        client.ask(&Op::create("/a", b""));
+        let (head, body) = receive(&collector);
+        assert!(head.contains("key: secret\r\n") && head.contains("gzip"), "{head}");
+        let sent = &body["resourceSpans"][0];
+        let has = |owner: &Value, key, value| owner["attributes"].as_array().unwrap().contains(&attribute(key, value));
+        let host = procfs::kernel("hostname").unwrap();
+        assert!(has(&sent["resource"], "service.name", "locks") && has(&sent["resource"], "host.name", &host));
+        let spans = sent["scopeSpans"][0]["spans"].as_array().unwrap().iter();
+        let writes: Vec<_> = spans.filter(|span| span["parentSpanId"].is_null()).collect();
+        assert!(has(writes[0], "zookeeper.result", "Ok") && has(writes[1], "zookeeper.result", "NodeExists"));
+        assert_eq!(writes[1]["status"], json!({ "code": 2, "message": "NodeExists" }));
+    }
+
+    #[test]
     fn unreachable_collector_delays_nobody() {
         let port = TcpListener::bind(("127.0.0.1", 0)).unwrap().local_addr().unwrap();
-        let exporter = Exporter::start(&format!("http://{port}/v1/traces")).unwrap();
-        for _ in 0..10 * WAITING_MAX {
+        let exporter = start(format!("http://{port}/v1/traces"));
+        for _ in 0..10 * Spans::default().queue_max {
             exporter.add(traced("/a"));
         }
         assert!(exporter.lost.load(Ordering::Relaxed) > 0);
