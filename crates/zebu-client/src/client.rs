@@ -1,5 +1,6 @@
 //! The calls of a session.
 
+pub(crate) mod bulk;
 #[cfg(test)]
 mod tests;
 
@@ -8,10 +9,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType, response};
+use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, Request, WatcherType, response};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, SessionId, Stat};
 
 use crate::error::ClientError;
+use crate::frozen::{self, FrozenTree};
+use crate::protection::Protection;
 use crate::session::{ClientConfig, End, Event, Reply, Session, SessionState, Ticket};
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
@@ -33,6 +36,8 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Client {
     session: Arc<Session>,
     thread: Option<JoinHandle<()>>,
+    /// The tree that answers in place of a server.
+    frozen: Option<Arc<dyn FrozenTree>>,
 }
 
 impl Client {
@@ -50,7 +55,24 @@ impl Client {
         Ok(Self {
             session,
             thread: Some(thread),
+            frozen: None,
         })
+    }
+
+    /// Returns a client that reads `tree` as if a read-only server had it. The client opens no connection.
+    pub fn frozen(tree: Arc<dyn FrozenTree>) -> Self {
+        let config = ClientConfig {
+            servers: Vec::new(),
+            timeout: REQUEST_TIMEOUT,
+            read_only: true,
+            frame_bytes_max: usize::MAX,
+            protection: Protection { tls: None, login: None },
+        };
+        Self {
+            session: Arc::new(Session::new(config, Box::new(|_| {})).detached()),
+            thread: None,
+            frozen: Some(tree),
+        }
     }
 
     /// Waits until the session has a connection.
@@ -71,10 +93,20 @@ impl Client {
         self.session.session_id()
     }
 
+    /// Returns the session timeout that the server has granted or, before the first connection, the requested one.
+    pub fn session_timeout(&self) -> Duration {
+        self.session.timeout()
+    }
+
+    /// Moves the session to the next server.
+    pub(crate) fn reconnect(&self) {
+        self.session.reconnect();
+    }
+
     /// Closes the session, which deletes its ephemeral nodes. Does nothing if the session has already ended.
     pub fn close(&self) {
         if matches!(self.state(), SessionState::Connected | SessionState::ConnectedReadOnly)
-            && let Ok(ticket) = self.session.submit(&Request::CloseSession)
+            && let Ok(ticket) = self.submit(&Request::CloseSession)
         {
             // Ignore errors: if the server does not confirm that the session is closed, the session expires after its
             // timeout.
@@ -92,7 +124,10 @@ impl Client {
     /// # Errors
     /// If there is no connection. Nothing was sent in this case.
     pub fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
-        self.session.submit(request)
+        match &self.frozen {
+            Some(tree) => Ok(Ticket::answered(frozen::answer(&**tree, request))),
+            None => self.session.submit(request),
+        }
     }
 
     /// Waits for the reply to a request sent with [`Client::submit`].
@@ -114,6 +149,11 @@ impl Client {
     /// Sends a request that may change the tree. It is never retried, because the server may have executed it.
     fn write(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
         self.wait(self.submit(request)?)
+    }
+
+    /// Like [`Client::write`], with another time limit for the reply.
+    pub(crate) fn write_within(&self, request: &Request<'_>, limit: Duration) -> Result<Vec<u8>, ClientError> {
+        accepted(self.submit(request)?.wait(limit)?)
     }
 
     /// Sends a request that can be repeated safely. Retries it once if the connection is lost for a reason that may be
@@ -179,13 +219,7 @@ impl Client {
                 version: -1,
             })
             .collect();
-        let body = self
-            .write(&Request::Multi(MultiRequest { ops }))
-            .map_err(|error| (None, error))?;
-        match response::deletes(&body).map_err(|error| (None, error.into()))? {
-            None => Ok(()),
-            Some((index, code)) => Err((Some(index), refusal(code))),
-        }
+        self.multi(ops)
     }
 
     /// Returns a node's Stat, or `None` if the node does not exist. With `watch`, the server reports the next change to

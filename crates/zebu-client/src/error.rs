@@ -54,6 +54,23 @@ pub enum ClientError {
 }
 
 impl ClientError {
+    /// Returns whether the same request may succeed later in the same session.
+    pub const fn may_pass(&self) -> bool {
+        match self {
+            Self::NotConnected(loss) | Self::ConnectionLost(loss) => loss.may_pass(),
+            Self::Refused(code) => matches!(
+                code,
+                ErrorCode::ConnectionLoss | ErrorCode::SessionMoved | ErrorCode::ThrottledOp
+            ),
+            _ => matches!(self, Self::Timeout(_)),
+        }
+    }
+
+    /// Returns whether the session has expired, so that the same request may succeed in a new one.
+    pub const fn is_expiry(&self) -> bool {
+        matches!(self, Self::SessionExpired | Self::Refused(ErrorCode::SessionExpired))
+    }
+
     /// Returns the server's error code, if it sent one that the client knows.
     pub const fn code(&self) -> Option<ErrorCode> {
         match self {

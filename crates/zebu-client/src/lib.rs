@@ -2,23 +2,32 @@
 //!
 //! A [`Client`] is a blocking client with one session, on which any thread can send requests. It handles the protocol,
 //! the session and its watches. [`words`] sends four-letter words, which need no session, and parses the responses.
+//! On top of the client, [`subtree`] copies and moves trees, [`lock`] takes locks, and [`Changes`] follows a node.
 //!
 //! The crate does not know about commands, output formats or the server's code, and it does not apply chroots: every
 //! path is a full path on the server. Start reading at [`Client`]. The `session` module contains the background thread
 //! that keeps the session alive.
 
+mod changes;
 mod channel;
 mod client;
+mod connector;
 mod error;
 mod frame;
+mod frozen;
+pub mod lock;
 mod protection;
 mod servers;
 mod session;
+pub mod subtree;
 mod watches;
 pub mod words;
 
+pub use changes::{Changes, NodeValue};
 pub use client::{Client, child_path};
+pub use connector::Connector;
 pub use error::{ClientError, Loss};
+pub use frozen::FrozenTree;
 pub use protection::{Login, Protection, ServerPrincipals};
 pub use servers::{Server, Servers, ServersError};
 pub use session::{ClientConfig, End, Event, SessionState, Ticket};

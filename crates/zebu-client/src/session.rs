@@ -6,11 +6,12 @@
 //! briefly. Event handlers are called without any lock.
 
 mod login;
+mod ticket;
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::{Shutdown, TcpStream};
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -27,6 +28,9 @@ use crate::frame::FrameReader;
 use crate::protection::Protection;
 use crate::servers::Server;
 use crate::watches::{Removed, WatchKind, Watches};
+use ticket::Answer;
+pub(crate) use ticket::Reply;
+pub use ticket::Ticket;
 
 /// Xid for authentication packets. All ZooKeeper clients use this value.
 const XID_AUTH: Xid = Xid(-4);
@@ -113,35 +117,6 @@ impl End {
         }
     }
 }
-
-/// A reply: the error code from its header, and its body.
-#[derive(Clone, Debug)]
-pub(crate) struct Reply {
-    pub(crate) code: i32,
-    pub(crate) body: Vec<u8>,
-}
-
-/// A handle used to wait for a request's reply.
-pub struct Ticket {
-    reply: Receiver<Result<Reply, ClientError>>,
-}
-
-impl Ticket {
-    /// Waits for the reply. Returns `Ok` even if the reply carries an error code.
-    ///
-    /// # Errors
-    /// If the connection is lost before the reply arrives, or no reply arrives within `timeout`.
-    pub(crate) fn wait(self, timeout: Duration) -> Result<Reply, ClientError> {
-        match self.reply.recv_timeout(timeout) {
-            Ok(result) => result,
-            Err(std::sync::mpsc::RecvTimeoutError::Timeout) => Err(ClientError::Timeout(timeout)),
-            // The reply channel closes without a reply only if the session's thread has stopped.
-            Err(std::sync::mpsc::RecvTimeoutError::Disconnected) => Err(ClientError::Closed),
-        }
-    }
-}
-
-type Answer = SyncSender<Result<Reply, ClientError>>;
 
 /// A request in flight.
 struct Pending {
@@ -230,6 +205,13 @@ impl Session {
             state: Mutex::new(state),
             changed: Condvar::new(),
         }
+    }
+
+    /// Makes a session without a thread appear connected to a read-only server.
+    pub(crate) fn detached(mut self) -> Self {
+        let state = self.state.get_mut();
+        (state.phase, state.thread_ended) = (SessionState::ConnectedReadOnly, true);
+        self
     }
 
     pub(crate) fn phase(&self) -> SessionState {
@@ -334,6 +316,14 @@ impl Session {
             (self.on_event)(Event::Removed(*kind, path.to_owned()));
         }
         !removed.is_empty()
+    }
+
+    /// Drops the connection. The session's thread continues with the next server.
+    pub(crate) fn reconnect(&self) {
+        if let Some(stream) = &self.state.lock().stream {
+            // This fails only if the connection is already lost.
+            let _ = stream.shutdown(Shutdown::Both);
+        }
     }
 
     /// Ends the session and closes its connection. Waits up to [`JOIN_WAIT`] for the session's thread.

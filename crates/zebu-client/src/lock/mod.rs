@@ -1,0 +1,243 @@
+//! An exclusive lock that Curator's `InterProcessMutex` respects.
+//!
+//! Each contender creates an ephemeral sequential child of the lock's node. The one with the lowest number holds the
+//! lock, and each other watches the one before it. The holder may act only until [`Lock::safe_until`].
+//!
+//! Source: `LockInternals` and `StandardLockInternalsDriver` of Curator.
+
+mod lease;
+
+use std::sync::Arc;
+use std::sync::mpsc::Receiver;
+use std::time::Instant;
+
+use thiserror::Error;
+use zebu_proto::client::{MultiOp, MultiRequest, Request};
+use zebu_proto::{AclList, CreateMode, ErrorCode, Zxid};
+
+use crate::client::bulk::{TxnFailure, txn_outcome};
+use crate::{Client, ClientError, Connector, child_path, subtree};
+use lease::Lease;
+
+/// What precedes the number in the name of a contender: Curator's and ours, and kazoo's.
+const MARKS: [&str; 2] = ["lock-", "__lock__"];
+/// Requests that renew the lease, in one session timeout.
+const RENEWALS: u32 = 15;
+
+/// Why a lock cannot be taken or kept.
+#[derive(Debug, Error)]
+pub enum LockError {
+    /// The server has refused a request, or the session has ended.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The contender's node no longer exists.
+    #[error("the node of this contender was deleted")]
+    Deleted,
+    /// Numbers no longer give the order of contenders.
+    #[error("the sequence counter of the node has overflowed; delete the node while nobody holds the lock")]
+    Overflow,
+}
+
+/// The place of a contender.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// The contender holds the lock. The fencing token is the zxid that created its node: unlike the sequence number,
+    /// it grows from holder to holder even if the lock's node is deleted in between.
+    Held(Zxid),
+    /// The node with this path holds the lock.
+    Behind(String),
+    /// The servers have not confirmed the place yet.
+    Unknown,
+}
+
+/// A contender, with a session of its own. Closing the session releases the lock.
+pub struct Lock {
+    client: Arc<Client>,
+    /// Has a message after any event of the session.
+    events: Receiver<()>,
+    path: String,
+    /// The start of this contender's name, by which it finds its node if the reply to the create is lost.
+    prefix: String,
+    label: String,
+    /// The path of this contender's node, once known.
+    node: Option<String>,
+    /// The watched contender before this one, and the holder at that time.
+    ahead: Option<(String, String)>,
+    lease: Lease,
+}
+
+impl Lock {
+    /// Opens a session for the lock at `path`. `label` becomes the data of the contender's node.
+    ///
+    /// # Errors
+    /// If no session can be opened.
+    pub fn open(connector: &Connector, path: &str, label: &str) -> Result<Self, ClientError> {
+        let opened = Instant::now();
+        let (client, events) = connector.connect_with_bell()?;
+        // The form of Curator's names, with a UUID that the session id makes unique.
+        let mut id = format!("{:016x}{:016x}", client.session_id().0, fastrand::u64(..));
+        [20, 16, 12, 8].into_iter().for_each(|at| id.insert(at, '-'));
+        Ok(Self {
+            lease: Lease::new(opened, client.session_timeout()),
+            client: Arc::new(client),
+            events,
+            path: path.to_owned(),
+            prefix: format!("_c_{id}-{}", MARKS[0]),
+            label: label.to_owned(),
+            node: None,
+            ahead: None,
+        })
+    }
+
+    /// Returns the session.
+    pub const fn client(&self) -> &Arc<Client> {
+        &self.client
+    }
+
+    /// Returns the earliest moment at which the session can expire, and the lock pass to another contender.
+    pub fn safe_until(&self) -> Instant {
+        self.lease.end()
+    }
+
+    /// Waits until the next call of [`Lock::contend`] or [`Lock::renew`] is due.
+    pub fn pause(&self) {
+        // An event and the timeout both end the pause.
+        let _ = self.events.recv_timeout(self.client.session_timeout() / RENEWALS);
+    }
+
+    /// Joins the queue if necessary, and returns the place in it. A new holder is safe for half a session timeout.
+    ///
+    /// # Errors
+    /// If the server refuses, or this contender has lost its place.
+    pub fn contend(&mut self) -> Result<Turn, LockError> {
+        match self.find_turn() {
+            Err(LockError::Client(error)) if error.may_pass() => Ok(Turn::Unknown),
+            result => result,
+        }
+    }
+
+    fn find_turn(&mut self) -> Result<Turn, LockError> {
+        let node = match self.node.clone() {
+            Some(node) => node,
+            None => self.enqueue()?,
+        };
+        self.node = Some(node.clone());
+        let own = number(&node)
+            .filter(|own| (0..i32::MAX).contains(own))
+            .ok_or(LockError::Overflow)?;
+        loop {
+            let sent = Instant::now();
+            if let Some((previous, holder)) = &self.ahead {
+                match self.client.exists(previous, true) {
+                    Ok(None) => {}
+                    Ok(Some(_)) => {
+                        self.lease.answered(sent, Instant::now());
+                        return Ok(Turn::Behind(holder.clone()));
+                    }
+                    // A contender that this client may not read cannot be watched, so it is polled.
+                    Err(ClientError::Refused(ErrorCode::NoAuth)) => return Ok(Turn::Behind(holder.clone())),
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            let children = self.children()?;
+            let numbered = children.iter().filter_map(|name| Some((number(name)?, name)));
+            let earlier = numbered.filter(|(number, _)| *number < own);
+            let path = |(_, name): (i32, &String)| child_path(&self.path, name);
+            self.ahead = earlier.clone().max().map(path).zip(earlier.min().map(path));
+            if self.ahead.is_none() {
+                break;
+            }
+        }
+        let stat = self.client.exists(&node, true)?.ok_or(LockError::Deleted)?;
+        self.renew()?;
+        let is_safe = self.safe_until() > Instant::now() + self.client.session_timeout() / 2;
+        Ok(if is_safe { Turn::Held(stat.czxid) } else { Turn::Unknown })
+    }
+
+    fn children(&self) -> Result<Vec<String>, ClientError> {
+        match self.client.children(&self.path, false) {
+            Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(Vec::new()),
+            result => Ok(result?.0),
+        }
+    }
+
+    /// Returns the path of this contender's node. Creates the node unless an earlier attempt has done so.
+    fn enqueue(&self) -> Result<String, ClientError> {
+        self.client.catch_up()?;
+        if let Some(name) = self.children()?.iter().find(|name| name.starts_with(&self.prefix)) {
+            return Ok(child_path(&self.path, name));
+        }
+        let create = |path: &str, data: &str, mode| {
+            self.client
+                .create(path, Some(data.as_bytes()), AclList::OPEN.to_vec(), mode, -1)
+        };
+        // The server can delete an empty container at any time, so the parents may have to be created again.
+        loop {
+            match create(
+                &child_path(&self.path, &self.prefix),
+                &self.label,
+                CreateMode::EphemeralSequential,
+            ) {
+                Err(ClientError::Refused(ErrorCode::NoNode)) => {}
+                result => return result,
+            }
+            for parent in subtree::ancestors(&self.path).chain([self.path.as_str()]) {
+                let created = match self.client.exists(parent, false) {
+                    Ok(Some(_)) | Err(ClientError::Refused(ErrorCode::NoAuth)) => continue,
+                    result => result.and_then(|_| create(parent, "", CreateMode::Container)),
+                };
+                match created {
+                    Ok(_) | Err(ClientError::Refused(ErrorCode::NodeExists | ErrorCode::NoNode)) => {}
+                    Err(error) => return Err(error),
+                }
+            }
+        }
+    }
+
+    /// Tries once to move [`Lock::safe_until`] forward, with a transaction that changes nothing.
+    ///
+    /// # Errors
+    /// If the lock is lost.
+    pub fn renew(&mut self) -> Result<(), LockError> {
+        let node = self.node.as_deref().ok_or(LockError::Deleted)?;
+        let check = || MultiOp::Check {
+            path: node.into(),
+            version: -1,
+        };
+        let connected = self.client.wait_connected().map_err(|error| (None, error));
+        let sent = Instant::now();
+        let mut outcome = connected.and_then(|()| self.commit(vec![check()]));
+        if let Err((_, ClientError::Refused(ErrorCode::NotReadOnly))) = outcome {
+            // A server with a nearly full disk accepts only deletes. A delete that fails is committed too.
+            outcome = self.commit(vec![
+                check(),
+                MultiOp::Delete {
+                    path: node.into(),
+                    version: i32::MAX,
+                },
+            ]);
+        }
+        match outcome {
+            Ok(()) | Err((Some(1), _)) => self.lease.committed(sent, Instant::now()),
+            Err((_, ClientError::Refused(ErrorCode::NoNode))) => return Err(LockError::Deleted),
+            // The server may be cut off from the quorum, while another one is not.
+            Err((_, ClientError::Timeout(_) | ClientError::Refused(ErrorCode::NotReadOnly))) => self.client.reconnect(),
+            Err((_, error)) if error.may_pass() => {}
+            Err((_, error)) => return Err(error.into()),
+        }
+        Ok(())
+    }
+
+    fn commit(&self, ops: Vec<MultiOp<'_>>) -> Result<(), TxnFailure> {
+        let patience = self.client.session_timeout() / 4;
+        txn_outcome(
+            self.client
+                .write_within(&Request::Multi(MultiRequest { ops }), patience),
+        )
+    }
+}
+
+/// Returns the number of a contender, or `None` for any other node.
+fn number(name: &str) -> Option<i32> {
+    MARKS.iter().find_map(|mark| name.rsplit_once(mark)?.1.parse().ok())
+}

@@ -1,0 +1,56 @@
+//! ACLs that lock the writer out, and ACLs that the server shows only in part.
+//!
+//! A node whose ACL may not let the writer create its children gets one more entry, the *loan*, until all is written.
+
+use std::net::Ipv4Addr;
+
+use zebu_proto::{Acl, Perms};
+
+use crate::{Client, ClientError};
+
+/// The permissions of a loan. All but reading is so unusual that a later run can recognize a loan that was left behind.
+const LENT: Perms = Perms(Perms::ALL.0 & !Perms::READ.0);
+
+/// Returns the entry that lets this client, and as few others as possible, write a node.
+pub(super) fn loan(client: &Client) -> Result<Acl, ClientError> {
+    let identities = match client.identities() {
+        // Servers before 3.7 do not know the request.
+        Err(ClientError::Refused(_)) => Vec::new(),
+        result => result?,
+    };
+    Ok(match identities.first() {
+        _ if identities.iter().any(|(scheme, _)| scheme != "ip") => Acl::new(LENT, "auth", ""),
+        // Most Java releases accept only IPv4 in ACLs.
+        Some((_, address)) if address.parse::<Ipv4Addr>().is_ok() => Acl::new(LENT, "ip", address),
+        _ => Acl::new(LENT, "world", "anyone"),
+    })
+}
+
+/// Returns whether the client that sets `acl` is sure to have all `needed` permissions, whoever it is.
+pub(super) fn surely_grants(acl: &[Acl], needed: Perms) -> bool {
+    let own = acl
+        .iter()
+        .filter(|entry| matches!(entry.id.scheme.as_str(), "world" | "auth"));
+    own.fold(needed.0, |missing, entry| missing & !entry.perms.0) == 0
+}
+
+/// Returns whether `found` is `wanted` with a loan.
+pub(super) fn has_loan(found: &[Acl], wanted: &[Acl]) -> bool {
+    found
+        .strip_prefix(wanted)
+        .is_some_and(|rest| !rest.is_empty() && rest.iter().all(|entry| entry.perms == LENT))
+}
+
+/// Returns whether the server has hidden the entry's password hash.
+pub(super) fn is_masked(entry: &Acl) -> bool {
+    entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
+}
+
+/// Returns whether two ACLs are equal, as far as the server shows `found`.
+pub(super) fn looks_same(found: &[Acl], wanted: &[Acl]) -> bool {
+    let is_same = |(found, wanted): (&Acl, &Acl)| match is_masked(found) {
+        true => found.perms == wanted.perms && wanted.id.id.starts_with(found.id.id.trim_end_matches('x')),
+        false => found == wanted,
+    };
+    found.len() == wanted.len() && found.iter().zip(wanted).all(is_same)
+}

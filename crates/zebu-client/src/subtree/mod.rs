@@ -1,0 +1,199 @@
+//! Reads and writes whole subtrees, with requests that every ZooKeeper server knows.
+//!
+//! A [`Walk`] visits nodes, and [`read`] turns them into [`Node`]s. A [`Plan`] compares nodes with those on a server
+//! and writes the difference. [`relocate`] also deletes the originals. All continue after a lost connection.
+
+mod access;
+mod apply;
+mod plan;
+mod relocate;
+mod sequence;
+mod txn;
+mod walk;
+
+use thiserror::Error;
+use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
+
+use crate::{Client, ClientError, child_path};
+pub use plan::{Action, Change, Existing, Plan, Summary};
+pub use relocate::relocate;
+pub use sequence::is_sequential;
+pub use walk::{Entry, Reads, Walk};
+
+/// The subtree in which servers keep their configuration and quotas.
+const RESERVED: &str = "/zookeeper";
+
+/// What a copy keeps of a node. Times, zxids and versions cannot be set by a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    /// The full path.
+    pub path: String,
+    /// The data. `None` means null.
+    pub data: Option<Vec<u8>>,
+    /// The ACL.
+    pub acl: Vec<Acl>,
+    /// The kind of the node. Servers show containers and TTL nodes as persistent nodes; only their files know better.
+    pub owner: Owner,
+    /// Whether the parent's sequence counter must pass the number in the name. See [`is_sequential`].
+    pub is_sequential: bool,
+}
+
+impl Node {
+    /// Returns an empty persistent node that everybody may use.
+    pub fn open(path: &str) -> Self {
+        Self {
+            path: path.to_owned(),
+            data: Some(Vec::new()),
+            acl: AclList::OPEN.to_vec(),
+            owner: Owner::None,
+            is_sequential: false,
+        }
+    }
+
+    /// Returns whether the node belongs to a session.
+    pub const fn is_ephemeral(&self) -> bool {
+        matches!(self.owner, Owner::Session(_))
+    }
+
+    /// Gives a node of the subtree `from` its path in the subtree `to`.
+    #[must_use]
+    pub fn rebased(mut self, from: &str, to: &str) -> Self {
+        let path = match relative(&self.path, from) {
+            Some("") => to.to_owned(),
+            Some(rest) => child_path(to, rest),
+            None => return self,
+        };
+        self.is_sequential &= sequence::number(&path) == sequence::number(&self.path);
+        Self { path, ..self }
+    }
+}
+
+/// Nodes to write.
+#[derive(Clone, Debug)]
+pub struct Subtree {
+    /// The nodes between `/` and the subtree's root, top down. They are created if missing, and never changed.
+    pub ancestors: Vec<Node>,
+    /// The root and the nodes below it, parents before their children.
+    pub nodes: Vec<Node>,
+}
+
+impl Subtree {
+    /// Returns a subtree with [open](Node::open) ancestors.
+    pub fn new(nodes: Vec<Node>) -> Self {
+        let root = nodes.first().map_or("/", |root| &root.path);
+        let ancestors = ancestors(root).map(Node::open).collect();
+        Self { ancestors, nodes }
+    }
+}
+
+/// Why a subtree cannot be read or written.
+#[derive(Debug, Error)]
+pub enum SubtreeError {
+    /// The session has failed.
+    #[error(transparent)]
+    Session(#[from] ClientError),
+    /// A node cannot be read.
+    #[error("cannot read {0}: {1}")]
+    Read(String, ClientError),
+    /// A node cannot be created, changed or deleted.
+    #[error("cannot write {0}: {1}{advice}", advice = advice(.1))]
+    Write(String, ClientError),
+    /// The server has replaced the password hashes of an ACL. A copy with that ACL would lock its owner out.
+    #[error("the server hides the ACL of {0} from clients without the admin permission")]
+    Masked(String),
+    /// The path is `/zookeeper` or below it.
+    #[error("{0} belongs to the servers, and cannot be written or moved")]
+    Reserved(String),
+    /// The nodes do not form a tree.
+    #[error("{0} is listed twice, or not after its parent")]
+    Misplaced(String),
+    /// A move would take a node from its session, or would have to write to such a node.
+    #[error("{0} is ephemeral, and belongs to its session; nothing was moved")]
+    Ephemeral(String),
+    /// One of source and target contains the other.
+    #[error("{0} and {1} overlap")]
+    Overlap(String, String),
+    /// Another client has interfered with a move.
+    #[error("another client has changed {0}, so it was not moved")]
+    Changed(String),
+    /// Writing has failed after some changes.
+    #[error("{0}; the subtree is partly written, and its ACLs may still give this client extra permissions")]
+    PartlyWritten(Box<Self>),
+    /// A move has failed after the copy.
+    #[error("{0}; all nodes were copied as they were before, and the source still has those that were not moved")]
+    PartlyMoved(Box<Self>),
+}
+
+fn advice(error: &ClientError) -> &'static str {
+    match error {
+        ClientError::Refused(ErrorCode::NoAuth) => " (the ACL of the node or its parent does not allow it)",
+        ClientError::Refused(ErrorCode::InvalidAcl) => " (the server does not know a scheme or an id of the ACL)",
+        ClientError::Refused(ErrorCode::Unimplemented) => " (TTL nodes need extendedTypesEnabled=true)",
+        ClientError::Refused(ErrorCode::NotReadOnly) => " (the server lacks a quorum, disk space or memory)",
+        ClientError::ConnectionLost(_) => " (the node may be larger than the server's jute.maxbuffer)",
+        _ => "",
+    }
+}
+
+/// Reads a subtree for a copy, parents first. `acl` replaces the ACL of every node. `/zookeeper` is left out of `/`.
+///
+/// # Errors
+/// If a node cannot be read in full. An incomplete copy must not pass for a complete one.
+pub fn read<'a>(
+    client: &'a Client,
+    root: &'a str,
+    acl: Option<&'a [Acl]>,
+) -> Result<impl Iterator<Item = Result<(Node, Stat), SubtreeError>> + 'a, SubtreeError> {
+    client.catch_up()?;
+    let parent = match client.exists(path::event_parent(root), false) {
+        Err(ClientError::Refused(ErrorCode::NoAuth)) => None,
+        result => result?,
+    };
+    let reads = Reads {
+        data: true,
+        acl: acl.is_none(),
+        ..Reads::default()
+    };
+    let mut parents = vec![parent.unwrap_or_default()];
+    let is_left_out = move |entry: &Entry| root == "/" && is_reserved(&entry.path);
+    let entries = Walk::new(client, root, reads).filter(move |entry| !entry.as_ref().is_ok_and(is_left_out));
+    Ok(entries.map(move |entry| {
+        let entry = entry?;
+        let Some(stat) = entry.stat else {
+            return Err(SubtreeError::Read(entry.path, ClientError::Refused(ErrorCode::NoAuth)));
+        };
+        if entry.acl.iter().any(access::is_masked) {
+            return Err(SubtreeError::Masked(entry.path));
+        }
+        parents.truncate(entry.depth + 1);
+        parents.push(stat);
+        let node = Node {
+            is_sequential: is_sequential(&entry.path, &parents[entry.depth]),
+            path: entry.path,
+            data: entry.data,
+            acl: acl.map_or(entry.acl, <[Acl]>::to_vec),
+            owner: match stat.ephemeral_owner {
+                0 => Owner::None,
+                session => Owner::Session(SessionId(session)),
+            },
+        };
+        Ok((node, stat))
+    }))
+}
+
+/// Returns the part of `path` below `root`, without a leading slash, or `None` if `path` is outside of that subtree.
+pub fn relative<'a>(path: &'a str, root: &str) -> Option<&'a str> {
+    match path.strip_prefix(root)? {
+        rest if rest.is_empty() || root == "/" => Some(rest),
+        rest => rest.strip_prefix('/'),
+    }
+}
+
+/// Returns the paths between `/` and `path`, top down.
+pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').skip(1).map(|(end, _)| &path[..end])
+}
+
+fn is_reserved(path: &str) -> bool {
+    relative(path, RESERVED).is_some()
+}

@@ -1,0 +1,292 @@
+//! Compares a subtree with the nodes on a server, and decides what to write.
+
+use std::collections::HashMap;
+use std::iter;
+
+use zebu_proto::client::{Request, response};
+use zebu_proto::jute::DecodeError;
+use zebu_proto::{Acl, ErrorCode, Perms, Stat, path};
+
+use super::{Node, Subtree, SubtreeError, access, is_reserved, sequence};
+use crate::client::bulk::Answer;
+use crate::{Client, ClientError};
+
+/// How many nodes are compared together. Each may have a megabyte of data.
+const COMPARED: usize = 256;
+
+/// What happens to a node that exists with other data or another ACL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Existing {
+    /// The node stays as it is.
+    Keep,
+    /// The node gets the data and the ACL of the source.
+    Overwrite,
+}
+
+/// What a plan does with a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Action {
+    /// The node is missing, and is created.
+    Create,
+    /// The node exists, and is changed.
+    Update {
+        /// Whether the data is set.
+        data: bool,
+        /// Whether the ACL is set.
+        acl: bool,
+    },
+    /// The node is already as wanted.
+    Same,
+    /// The node differs or cannot be read, and stays as it is.
+    Kept,
+    /// The node is skipped: it is ephemeral in the source or on the server, or lies below such a node.
+    Ephemeral,
+}
+
+/// One node of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Change<'a> {
+    /// The full path.
+    pub path: &'a str,
+    /// What happens to the node.
+    pub action: Action,
+}
+
+/// How many nodes have each [`Action`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[allow(missing_docs, reason = "`Action` describes each")]
+pub struct Summary {
+    pub created: u64,
+    pub updated: u64,
+    pub same: u64,
+    pub kept: u64,
+    pub ephemeral: u64,
+}
+
+/// The changes that bring a subtree to a server. A plan never deletes a node.
+pub struct Plan {
+    /// `/`, the other ancestors, and the subtree. Parents come before their children.
+    pub(super) items: Vec<Item>,
+    /// How many items are ancestors.
+    ancestors: usize,
+    existing: Existing,
+    /// See [`access::loan`]. `None` until an item needs it.
+    pub(super) loan: Option<Acl>,
+}
+
+pub(super) struct Item {
+    pub(super) node: Node,
+    /// Index of the parent. `/` is its own parent.
+    pub(super) parent: usize,
+    pub(super) action: Action,
+    /// The node's sequence counter on the server, or 0 if unknown.
+    counter: u32,
+    /// How far the node's sequence counter must rise.
+    pub(super) counter_steps: u32,
+    /// The permissions on this node that writing its children takes.
+    pub(super) needed: Perms,
+}
+
+/// What the server shows of an existing node. A part is `None` if the client may not read it.
+pub(super) struct Found {
+    data: Option<Option<Vec<u8>>>,
+    acl: Option<Vec<Acl>>,
+    stat: Stat,
+}
+
+impl Found {
+    /// Returns whether this can be the result of creating `node`.
+    pub(super) fn may_be(&self, node: &Node) -> bool {
+        self.stat.ephemeral_owner == 0 && self.data.as_ref().is_none_or(|data| *data == node.data)
+    }
+}
+
+impl Plan {
+    /// Compares the nodes with those on the server, and changes nothing. Calls `progress` with each number of nodes
+    /// that it has compared. `/zookeeper` is left out of `/`.
+    ///
+    /// # Errors
+    /// If the nodes form no tree, their root is in `/zookeeper`, or the session fails.
+    pub fn new(
+        client: &Client,
+        subtree: Subtree,
+        existing: Existing,
+        progress: &dyn Fn(u64),
+    ) -> Result<Self, SubtreeError> {
+        let Subtree { mut ancestors, nodes } = subtree;
+        match nodes.first().map(|root| root.path.as_str()) {
+            Some(root) if is_reserved(root) => return Err(SubtreeError::Reserved(root.to_owned())),
+            Some("/") => {}
+            _ => ancestors.insert(0, Node::open("/")),
+        }
+        let nodes = nodes.into_iter().filter(|node| !is_reserved(&node.path));
+        let mut plan = Self {
+            ancestors: ancestors.len(),
+            items: items(ancestors.into_iter().chain(nodes).collect())?,
+            existing,
+            loan: None,
+        };
+        client.catch_up()?;
+        for start in (0..plan.items.len()).step_by(COMPARED) {
+            let part = start..plan.items.len().min(start + COMPARED);
+            progress(part.len() as u64);
+            let may_exist = |index: &usize| {
+                let item = &plan.items[*index];
+                item.parent >= start || plan.items[item.parent].action != Action::Create || item.node.is_ephemeral()
+            };
+            let indexes: Vec<usize> = part.filter(may_exist).collect();
+            for (found, index) in iter::zip(plan.look_up(client, &indexes)?, indexes) {
+                plan.decide(index, found.as_ref());
+            }
+        }
+        plan.prepare_parents();
+        Ok(plan)
+    }
+
+    /// Returns the missing ancestors, and all nodes of the subtree.
+    pub fn changes(&self) -> impl Iterator<Item = Change<'_>> {
+        let (ancestors, subtree) = self.items.split_at(self.ancestors);
+        let missing = ancestors.iter().filter(|item| item.action == Action::Create);
+        missing.chain(subtree).map(|item| Change {
+            path: &item.node.path,
+            action: item.action,
+        })
+    }
+
+    /// Counts the [changes](Plan::changes).
+    pub fn summary(&self) -> Summary {
+        let mut summary = Summary::default();
+        for change in self.changes() {
+            *match change.action {
+                Action::Create => &mut summary.created,
+                Action::Update { .. } => &mut summary.updated,
+                Action::Same => &mut summary.same,
+                Action::Kept => &mut summary.kept,
+                Action::Ephemeral => &mut summary.ephemeral,
+            } += 1;
+        }
+        summary
+    }
+
+    /// Returns the parents whose sequence counters rise, and by how many steps. A step creates and deletes a child.
+    pub fn counters(&self) -> impl Iterator<Item = (&str, u32)> {
+        let raised = self.items.iter().filter(|item| item.counter_steps > 0);
+        raised.map(|item| (item.node.path.as_str(), item.counter_steps))
+    }
+
+    /// Raises no sequence counter. New sequential nodes can then collide with the written ones.
+    pub fn leave_counters(&mut self) {
+        self.items.iter_mut().for_each(|item| item.counter_steps = 0);
+    }
+
+    /// Reads the items at `indexes` from the server.
+    pub(super) fn look_up(&self, client: &Client, indexes: &[usize]) -> Result<Vec<Option<Found>>, SubtreeError> {
+        let paths = || indexes.iter().map(|index| &self.items[*index].node.path);
+        let mut requests = Vec::new();
+        for path in paths() {
+            requests.push(Request::GetData {
+                path: path.into(),
+                watch: false,
+            });
+            requests.push(Request::GetAcl { path: path.into() });
+            requests.push(Request::Exists {
+                path: path.into(),
+                watch: false,
+            });
+        }
+        let answers = client.call_all(&requests)?;
+        iter::zip(paths(), answers.as_chunks().0)
+            .map(|(path, answers)| match found(answers) {
+                Ok(found) => Ok(Some(found)),
+                Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
+                Err(error) => Err(SubtreeError::Read(path.clone(), error)),
+            })
+            .collect()
+    }
+
+    /// Sets the action of an item. The action of its parent must be set.
+    pub(super) fn decide(&mut self, index: usize, found: Option<&Found>) {
+        let Item { node, parent, .. } = &self.items[index];
+        let is_ancestor = index < self.ancestors;
+        let overwrites = self.existing == Existing::Overwrite && !is_ancestor;
+        self.items[index].action = match found {
+            _ if node.is_ephemeral() || self.items[*parent].action == Action::Ephemeral => Action::Ephemeral,
+            None => Action::Create,
+            Some(found) if found.stat.ephemeral_owner != 0 => Action::Ephemeral,
+            Some(found) => {
+                let data = found.data.as_ref() != Some(&node.data);
+                let shown = found.acl.as_deref().unwrap_or_default();
+                let acl = !access::looks_same(shown, &node.acl);
+                let is_unfinished = found.stat.aversion == 0 && access::has_loan(shown, &node.acl);
+                match data || acl {
+                    false => Action::Same,
+                    true if overwrites => Action::Update { data, acl },
+                    true if is_unfinished && found.may_be(node) => Action::Update { data: false, acl },
+                    true => Action::Kept,
+                }
+            }
+        };
+        self.items[index].counter = found.map_or(0, |found| sequence::counter(&found.stat));
+    }
+
+    /// Notes for each parent what its new children need.
+    fn prepare_parents(&mut self) {
+        for index in 0..self.items.len() {
+            let Item {
+                ref node,
+                parent,
+                action,
+                ..
+            } = self.items[index];
+            let number = sequence::number(&node.path).filter(|_| node.is_sequential);
+            let parent = &mut self.items[parent];
+            if action == Action::Create {
+                parent.needed = parent.needed.union(Perms::CREATE);
+            }
+            // An existing child counts too, in case an earlier run was interrupted, unless the counter is unreadable.
+            let counts = action == Action::Create || (action != Action::Ephemeral && parent.counter > 0);
+            if let Some(number) = number.filter(|number| counts && *number >= parent.counter) {
+                parent.counter_steps = parent.counter_steps.max(number + 1 - parent.counter);
+                parent.needed = Perms::CREATE.union(Perms::DELETE);
+            }
+        }
+    }
+}
+
+/// Links nodes to their parents. The first node must be `/`.
+fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
+    let mut indexes = HashMap::with_capacity(nodes.len());
+    let mut parents = Vec::with_capacity(nodes.len());
+    for (index, Node { path, .. }) in nodes.iter().enumerate() {
+        let is_new = indexes.insert(path.as_str(), index).is_none();
+        let parent = indexes.get(path::event_parent(path)).filter(|_| is_new);
+        parents.push(*parent.ok_or_else(|| SubtreeError::Misplaced(path.clone()))?);
+    }
+    let item = |(node, parent)| Item {
+        node,
+        parent,
+        action: Action::Create,
+        counter: 0,
+        counter_steps: 0,
+        needed: Perms::default(),
+    };
+    Ok(iter::zip(nodes, parents).map(item).collect())
+}
+
+/// Decodes the answers to getData, getACL and exists. Each needs other permissions, depending on the release.
+fn found([data, acl, stat]: &[Answer; 3]) -> Result<Found, ClientError> {
+    let (acl, stat_of_acl) = if_permitted(acl, response::acl)?.unzip();
+    Ok(Found {
+        data: if_permitted(data, response::data)?.map(|(data, _)| data),
+        acl,
+        stat: if_permitted(stat, response::stat)?.or(stat_of_acl).unwrap_or_default(),
+    })
+}
+
+fn if_permitted<T>(answer: &Answer, decode: fn(&[u8]) -> Result<T, DecodeError>) -> Result<Option<T>, ClientError> {
+    match answer {
+        Ok(body) => Ok(Some(decode(body)?)),
+        Err(ErrorCode::NoAuth) => Ok(None),
+        Err(code) => Err(ClientError::Refused(*code)),
+    }
+}

@@ -1,0 +1,204 @@
+//! Moves a subtree without losing what other clients write meanwhile.
+//!
+//! A delete fails if the node has a new child or another data version. A node that was deleted and created again can
+//! have the same version, though. So each leaf first gets an ephemeral child, its *pin*, then the zxids are compared,
+//! and the transaction deletes the pins with the nodes: whoever has replaced a node since has had to remove its pin.
+//! No request can depend on the ACL version, so a change of an ACL during the last round trip goes unnoticed.
+
+use std::iter;
+
+use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
+use zebu_proto::{AclList, ErrorCode, Owner, Stat, path};
+
+use super::{Action, Existing, Plan, Subtree, SubtreeError, Summary, is_reserved, read, relative, txn};
+use crate::client::bulk::txn_outcome;
+use crate::{Client, ClientError, child_path};
+
+/// Size of the largest move that is one transaction: half of the default `jute.maxbuffer`.
+const ATOMIC_BYTES_MAX: usize = 512 << 10;
+/// How often a transaction is tried.
+const ATTEMPTS_MAX: u32 = 5;
+
+/// A node of the source, as it was copied.
+struct Original {
+    path: String,
+    stat: Stat,
+}
+
+impl Original {
+    /// Returns the size of the deletes of the node and its pin.
+    fn bytes(&self) -> usize {
+        2 * txn::bytes(&self.path, None, &[])
+    }
+}
+
+/// Moves the subtree `from` to `to`. A small subtree moves in one transaction; a large one is copied and then deleted.
+/// `review` may change or reject the plan for the copy. `progress` counts nodes as they are read, written and deleted.
+///
+/// # Errors
+/// If a node is ephemeral, cannot be copied or deleted, or is changed by another client. No data is lost.
+pub fn relocate<E: From<SubtreeError>>(
+    client: &Client,
+    [from, to]: [&str; 2],
+    existing: Existing,
+    review: &dyn Fn(&mut Plan) -> Result<(), E>,
+    progress: &dyn Fn(u64),
+) -> Result<Summary, E> {
+    if relative(from, to).or(relative(to, from)).is_some() {
+        return Err(SubtreeError::Overlap(from.to_owned(), to.to_owned()).into());
+    }
+    if is_reserved(from) {
+        return Err(SubtreeError::Reserved(from.to_owned()).into());
+    }
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        let (mut nodes, mut originals) = (Vec::new(), Vec::new());
+        for read in read(client, from, None)? {
+            let (node, stat) = read?;
+            let path = node.path.clone();
+            if node.is_ephemeral() {
+                return Err(SubtreeError::Ephemeral(path).into());
+            }
+            originals.push(Original { path, stat });
+            nodes.push(node.rebased(from, to));
+            progress(1);
+        }
+        originals.reverse();
+        let mut plan = Plan::new(client, Subtree::new(nodes), existing, &|_| {})?;
+        review(&mut plan)?;
+        check_complete(&plan)?;
+        let room = ATOMIC_BYTES_MAX.checked_sub(originals.iter().map(Original::bytes).sum());
+        if !room.is_some_and(|room| plan.fits(room)) {
+            return Ok(move_in_parts(client, &mut plan, &originals, progress)?);
+        }
+        plan.set_working_acls(client, 0..plan.items.len())?;
+        let moved = replace(client, &originals, &plan.all_ops().collect::<Vec<_>>());
+        if moved.is_err() {
+            // Nodes that were not created have no loan to end, and may belong to another client by now.
+            plan.items.retain(|item| item.action != Action::Create);
+        }
+        let ended = plan.end_loans(client);
+        match moved.and(ended) {
+            Err(SubtreeError::Changed(_)) if attempts < ATTEMPTS_MAX => {}
+            result => return Ok(result.map(|()| plan.summary())?),
+        }
+    }
+}
+
+/// Fails if a node does not arrive at the target.
+fn check_complete(plan: &Plan) -> Result<(), SubtreeError> {
+    plan.changes().try_for_each(|change| match change.action {
+        Action::Kept => Err(SubtreeError::Write(
+            change.path.to_owned(),
+            ClientError::Refused(ErrorCode::NodeExists),
+        )),
+        Action::Ephemeral => Err(SubtreeError::Ephemeral(change.path.to_owned())),
+        Action::Create | Action::Update { .. } | Action::Same => Ok(()),
+    })
+}
+
+fn move_in_parts(
+    client: &Client,
+    plan: &mut Plan,
+    mut originals: &[Original],
+    progress: &dyn Fn(u64),
+) -> Result<Summary, SubtreeError> {
+    let summary = plan.apply(client, progress)?;
+    check_complete(plan)?;
+    let partly = |error| SubtreeError::PartlyMoved(Box::new(error));
+    // Leave the source whole if it has changed during the copy.
+    check_unchanged(client, originals, |now, then| now == then).map_err(partly)?;
+    while !originals.is_empty() {
+        let (part, rest) = originals.split_at(txn::fitting(originals.iter().map(Original::bytes), txn::BYTES_MAX));
+        replace(client, part, &[]).map_err(partly)?;
+        progress(part.len() as u64);
+        originals = rest;
+    }
+    Ok(summary)
+}
+
+/// Carries out `writes` and deletes `originals`, which lists children first, in one transaction.
+fn replace(client: &Client, originals: &[Original], writes: &[(&str, MultiOp<'_>)]) -> Result<(), SubtreeError> {
+    let pins = pin_leaves(client, originals)?;
+    let unpins = pins.iter().map(|pin| (path::event_parent(pin), txn::delete(pin, -1)));
+    let deletes = originals
+        .iter()
+        .map(|Original { path, stat }| (path.as_str(), txn::delete(path, stat.version)));
+    let (paths, ops): (Vec<_>, Vec<_>) = writes.iter().cloned().chain(unpins).chain(deletes).unzip();
+    let is_same = |now: &Stat, then: &Stat| (now.mzxid, now.aversion) == (then.mzxid, then.aversion);
+    let result = check_unchanged(client, originals, is_same).and_then(|()| commit(client, &paths, &ops));
+    if result.is_err() {
+        let requests: Vec<_> = pins
+            .iter()
+            .map(|pin| Request::Delete {
+                path: pin.into(),
+                version: -1,
+            })
+            .collect();
+        // Ignore errors: pins also disappear with the session.
+        let _ = client.call_all(&requests);
+    }
+    result
+}
+
+/// Carries out a transaction that ends with a delete. `paths` has the node of each operation.
+fn commit(client: &Client, paths: &[&str], ops: &[MultiOp<'_>]) -> Result<(), SubtreeError> {
+    let last = paths[paths.len() - 1];
+    let mut attempts = 0;
+    while let Err((at, error)) = client.multi(ops.to_vec()) {
+        attempts += 1;
+        let path = (*at.and_then(|at| paths.get(at)).unwrap_or(&last)).to_owned();
+        match error.code() {
+            Some(ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode) => {
+                return Err(SubtreeError::Changed(path));
+            }
+            _ if error.may_pass() && attempts < ATTEMPTS_MAX => client.catch_up()?,
+            _ => return Err(SubtreeError::Write(path, error)),
+        }
+        if client.exists(last, false)?.is_none() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Pins the nodes that have no child among `originals`, as far as ACLs and quotas allow. Returns the paths of the pins.
+fn pin_leaves(client: &Client, originals: &[Original]) -> Result<Vec<String>, ClientError> {
+    let session = client.session_id();
+    let name = format!(".zebu-mv-{session}");
+    let parents = iter::once("").chain(originals.iter().map(|original| path::event_parent(&original.path)));
+    let leaves =
+        iter::zip(originals, parents).filter(|(original, parent_of_previous)| original.path != *parent_of_previous);
+    let pins: Vec<String> = leaves.map(|(leaf, _)| child_path(&leaf.path, &name)).collect();
+    let requests = pins.iter().map(|pin| {
+        let create = txn::create(pin, None, AclList::OPEN, Owner::Session(session));
+        // The delete proves that the ACL lets this client remove the pin.
+        let ops = vec![create.clone(), txn::delete(pin, -1), create];
+        Request::Multi(MultiRequest { ops })
+    });
+    let answers = client.call_all(&requests.collect::<Vec<_>>())?;
+    let placed = iter::zip(pins, answers).filter_map(|(pin, answer)| {
+        let outcome = txn_outcome(answer.map_err(ClientError::Refused));
+        matches!(outcome, Ok(()) | Err((_, ClientError::Refused(ErrorCode::NodeExists)))).then_some(pin)
+    });
+    Ok(placed.collect())
+}
+
+fn check_unchanged(
+    client: &Client,
+    originals: &[Original],
+    is_same: fn(&Stat, &Stat) -> bool,
+) -> Result<(), SubtreeError> {
+    let requests = originals.iter().map(|Original { path, .. }| Request::Exists {
+        path: path.into(),
+        watch: false,
+    });
+    for (original, answer) in iter::zip(originals, client.call_all(&requests.collect::<Vec<_>>())?) {
+        let now = answer.ok().and_then(|body| response::stat(&body).ok());
+        if !now.is_some_and(|now| is_same(&now, &original.stat)) {
+            return Err(SubtreeError::Changed(original.path.clone()));
+        }
+    }
+    Ok(())
+}
