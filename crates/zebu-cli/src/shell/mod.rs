@@ -8,7 +8,7 @@
 //! 4. `run` executes the command, using the session provided by `zebu_client`.
 //! 5. `sink` prints the results as text or JSON.
 
-mod acl;
+pub(crate) mod acl;
 mod batch;
 mod command;
 mod complete;
@@ -20,7 +20,7 @@ mod help;
 mod interactive;
 mod json;
 mod outcome;
-mod path;
+pub(crate) mod path;
 mod quota;
 mod run;
 mod sink;
@@ -48,6 +48,7 @@ use crate::protection::{JavaProperties, ProtectionError, ProtectionOptions};
 use command::{Command, UsageError};
 use context::{Announce, Context, Settings};
 use error::ShellError;
+pub(crate) use sink::visible_text;
 use sink::{ForTerminal, Format, Sink, write_error};
 use words::Word;
 
