@@ -36,6 +36,12 @@ pub enum Fault {
     /// A server discards a proposed configuration that is missing from its log, but does not revert to the last
     /// configuration that was logged.
     ForgetsLoggedConfig,
+    /// A server that is cut off keeps its clients although their sessions may have expired elsewhere.
+    IgnoresLeases,
+    /// A learner takes each ping as proof that its leader hears it and has a quorum.
+    TrustsPings,
+    /// A server waits for its disk without telling the others why it is silent.
+    WritesUnannounced,
     /// An idle follower spins, because it always asks to be woken up immediately.
     WakesForNothing,
 }

@@ -172,6 +172,7 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         messages: &[LearnerMessage<Bytes>],
     ) -> Result<(), Stopped> {
+        self.learner_heard(id, out.host().mono());
         let is_ack = |message: &LearnerMessage<Bytes>| matches!(message, LearnerMessage::Ack { .. });
         for run in messages.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
             // Stop if handling an earlier message closed the connection to this learner.
@@ -179,6 +180,7 @@ impl<O: Outside> Member<O> {
                 return Ok(());
             }
             match run {
+                [message] if self.take_learners_beat(out, id, message) => {}
                 [message] if self.take_report(id, message) => {}
                 [LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }]
                     if self.peer.members().is_dynamic()
@@ -326,7 +328,7 @@ impl<O: Outside> Member<O> {
                 out.save_current_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }
-            LeaderEffect::Send(id, message) => out.send_to_learner(id, &message),
+            LeaderEffect::Send(id, message) => self.send_with_beat(out, id, &message),
             LeaderEffect::SendToEach(ids, message) => out.broadcast(&ids, &message),
             LeaderEffect::SendSnapshot(id) => {
                 // Apply all committed transactions first, so that the tree that is sent to the learner contains them.

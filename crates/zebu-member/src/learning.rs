@@ -98,6 +98,9 @@ impl<O: Outside> Member<O> {
         connection: u64,
         messages: Vec<LeaderMessage<Bytes>>,
     ) -> Result<(), Stopped> {
+        if self.is_connection(connection) {
+            self.leader_heard(out.host().mono());
+        }
         // Pass consecutive proposals and commits to the replication state machine (`Peer`) in one batch.
         let mut run = Vec::with_capacity(messages.len());
         for message in messages {
@@ -150,6 +153,7 @@ impl<O: Outside> Member<O> {
                 return Ok(());
             }
             LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
+            LeaderMessage::Ping { zxid } if self.take_leaders_beat(out, zxid) => return Ok(()),
             LeaderMessage::Sync => {
                 self.sync_answered(out);
                 return Ok(());
@@ -308,6 +312,7 @@ impl<O: Outside> Member<O> {
             }
             _ => {}
         }
+        self.add_beat(&mut message);
         out.send_to_leader(&message);
     }
 

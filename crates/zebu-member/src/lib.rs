@@ -22,6 +22,7 @@
 extern crate alloc;
 
 mod asked;
+mod contact;
 mod early_clients;
 mod fault;
 mod files;
@@ -37,6 +38,7 @@ mod routes;
 mod settling;
 mod without_log;
 
+pub use crate::contact::ContactTimes;
 pub use crate::fault::Fault;
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};

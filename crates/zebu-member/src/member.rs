@@ -14,6 +14,7 @@ use zebu_proto::quorum::{ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 
+use crate::contact::Contact;
 use crate::early_clients::EarlyClients;
 use crate::fault::Fault;
 use crate::leading::Leading;
@@ -94,6 +95,7 @@ pub struct Member<O: Outside> {
     pub(crate) room_reports: RoomReports,
     pub(crate) full_disk: FullDisk,
     punctuality: Punctuality,
+    pub(crate) contact: Option<Contact>,
     #[cfg(feature = "faults")]
     fault: Option<Fault>,
 }
@@ -146,6 +148,7 @@ impl<O: Outside> Member<O> {
             room_reports: RoomReports::default(),
             full_disk: FullDisk::default(),
             punctuality: Punctuality::default(),
+            contact: None,
             config,
             #[cfg(feature = "faults")]
             fault: None,
@@ -237,7 +240,9 @@ impl<O: Outside> Member<O> {
         }
         let own = self.ensemble_deadline();
         let due = own.map_or(self.next_tick, |own| own.min(self.next_tick));
-        self.punctuality.postpone(due)
+        let due = self.punctuality.postpone(due);
+        let contact = self.contact.as_ref().and_then(Contact::deadline);
+        contact.map_or(due, |contact| contact.min(due))
     }
 
     fn ensemble_deadline(&self) -> Option<Millis> {
@@ -400,6 +405,7 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn turn(&mut self, out: &mut O) -> Result<(), Stopped> {
+        self.watch_contact(out)?;
         self.tick(out)?;
         self.watch_room(out)?;
         self.watch_log(out)?;
@@ -456,18 +462,20 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Keeps a connection between servers from timing out while a full tree is being sent over it. The transfer may
-    /// take longer than `initLimit`, as long as it makes progress.
-    fn note_transfers(&mut self, out: &mut O, now: Millis) {
+    /// Keeps a connection between servers from timing out while a tree or a long message is being sent over it. A tree
+    /// may take longer than `initLimit`, as long as it makes progress.
+    pub(crate) fn note_transfers(&mut self, out: &mut O, now: Millis) {
         let learners = out.take_receiving_learners();
         if self.has(Fault::IgnoresTransfers) {
             return;
         }
         for id in learners {
             self.peer.learner_receives(id, now);
+            self.learner_heard(id, now);
         }
         if out.take_leader_progress() {
             self.peer.leader_sends(now);
+            self.leader_partly_heard(out, now);
         }
     }
 

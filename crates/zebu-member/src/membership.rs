@@ -19,9 +19,9 @@ impl<O: Outside> Member<O> {
     pub(crate) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
-            out.keep_proposed_config(Some(config))?;
+            self.while_silent(out, |out| out.keep_proposed_config(Some(config)))?;
         } else if !self.is_activation_due() && !self.has(Fault::KeepsLostConfig) {
-            out.keep_proposed_config(None)?;
+            self.while_silent(out, |out| out.keep_proposed_config(None))?;
         }
         out.meet(self.peer.members());
         Ok(())
@@ -53,9 +53,9 @@ impl<O: Outside> Member<O> {
         out.meet(self.peer.members());
         self.was_member |= config.members.contains_key(&self.config.sid);
         if self.was_member {
-            out.keep_committed_config(config)?;
+            self.while_silent(out, |out| out.keep_committed_config(config))?;
             if !self.peer.members().is_changing() && !self.is_activation_due() {
-                out.keep_proposed_config(None)?;
+                self.while_silent(out, |out| out.keep_proposed_config(None))?;
             }
         }
         out.config_activated(config, self.peer.is_observer());

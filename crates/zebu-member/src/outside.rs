@@ -153,10 +153,11 @@ pub trait Outside {
     /// Flushes all queued messages to the sockets.
     fn flush_links(&mut self);
 
-    /// Returns the learners that are being sent a full tree and whose transfer has made progress since the last call.
+    /// Returns the learners to which a part of a tree was sent, or from which a part of a long message has arrived,
+    /// since the last call.
     fn take_receiving_learners(&mut self) -> Vec<LearnerId>;
 
-    /// Returns whether the download of a full tree from the leader has made progress since the last call.
+    /// Returns whether a part of a tree or of a long message has arrived from the leader since the last call.
     fn take_leader_progress(&mut self) -> bool;
 
     /// Closes the learner port and all connections to the leader and to learners.
@@ -233,6 +234,13 @@ pub enum Event<'a> {
         from: Option<Sid>,
         /// The error.
         error: &'a ConfigTextError,
+    },
+    /// Connections were closed, because their sessions could soon expire on other servers.
+    LeasesLapsed {
+        /// How many.
+        connections: usize,
+        /// How long no leader with a quorum has confirmed the activity of this server's sessions.
+        unconfirmed_ms: u64,
     },
     /// A client's reconfiguration request was rejected.
     ReconfigRefused(&'a ReconfigRefusal),

@@ -52,6 +52,9 @@ impl<O: Outside> Member<O> {
             out.host().mono().plus(delay_ms)
         });
         self.room_reports = RoomReports::default();
+        if let Some(contact) = &mut self.contact {
+            contact.end_links();
+        }
         self.duty = Duty::Settling(Settling {
             must_reload,
             not_before,
@@ -150,6 +153,7 @@ impl<O: Outside> Member<O> {
 
     fn serve(&mut self, out: &mut O, role: MemberRole, begin: impl FnOnce(&mut Node<Conn<O>>, &Replica, Now)) {
         let now = out.host().now();
+        self.begin_leases(out, role);
         let version = Zxid(self.peer.members().committed().version.0);
         let (node, text) = (&mut self.node, &self.config_text);
         out.host()

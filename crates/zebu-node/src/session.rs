@@ -282,6 +282,15 @@ impl SessionTracker {
     }
 }
 
+/// Returns how long after its last confirmation a server may keep the connection of a session with this timeout.
+///
+/// Clients send something in each third of their timeout, so the leader has then seen activity that keeps the session
+/// alive for two more thirds. The rest is a margin for delays.
+#[must_use]
+pub const fn lease_ms(timeout_ms: u64) -> u64 {
+    timeout_ms.saturating_mul(3) / 5
+}
+
 /// Returns the first multiple of `interval_ms` that is strictly later than `deadline`. Deadlines that map to the same
 /// time form an expiry bucket, and are all checked at that time.
 #[must_use]

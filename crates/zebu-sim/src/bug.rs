@@ -128,6 +128,12 @@ pub enum Bug {
     /// After its process was paused, a server treats other servers as unresponsive without first reading the messages
     /// they sent during the pause.
     PauseJudged,
+    /// A server that is cut off keeps its clients although their sessions may have expired elsewhere.
+    LeaseIgnored,
+    /// A learner takes each ping as proof that its leader hears it and has a quorum.
+    PingsTrusted,
+    /// A server waits for its disk without telling the others why it is silent.
+    WriteUnannounced,
     /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,
     /// A server whose disk was nearly full refuses writes until it is restarted.
@@ -164,6 +170,9 @@ impl Bug {
             Self::LoggedListReplaced => Some(Fault::ForgetsLoggedConfig),
             Self::LostListKept => Some(Fault::KeepsLostConfig),
             Self::LateWritePassedOn => Some(Fault::PassesOnLateWrites),
+            Self::LeaseIgnored => Some(Fault::IgnoresLeases),
+            Self::PingsTrusted => Some(Fault::TrustsPings),
+            Self::WriteUnannounced => Some(Fault::WritesUnannounced),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
             _ => None,
         }
@@ -182,7 +191,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 55] = [
+    pub const ALL: [Self; 58] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -230,6 +239,9 @@ impl Bug {
         Self::LoggedListDropped,
         Self::LateWritePassedOn,
         Self::PauseJudged,
+        Self::LeaseIgnored,
+        Self::PingsTrusted,
+        Self::WriteUnannounced,
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,

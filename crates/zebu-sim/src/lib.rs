@@ -96,6 +96,8 @@ pub struct Plan {
     pub counter_end: Option<u32>,
     /// Maximum time to send one chunk of the leader's tree to a learner, in virtual milliseconds.
     pub piece_ms_max: u64,
+    /// `silenceLimitMs`.
+    pub silence_ms: Option<u64>,
     /// Maximum time between client requests, in virtual milliseconds.
     pub request_ms_max: u64,
     /// A fault to inject into the servers, to verify that the simulator detects it.
@@ -312,6 +314,7 @@ impl Plan {
     };
 
     const DEFAULT: Self = Self {
+        silence_ms: None,
         voters: 3,
         observers: 0,
         strangers: 0,

@@ -259,7 +259,7 @@ impl Learner {
         }
     }
 
-    fn leave(&mut self, why: &'static str, out: &mut Effects) {
+    pub(crate) fn leave(&mut self, why: &'static str, out: &mut Effects) {
         if self.stage != Stage::Over {
             self.stage = Stage::Over;
             out.push(RoleOutput::Ended(why));

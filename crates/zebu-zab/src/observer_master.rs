@@ -84,6 +84,8 @@ pub struct ObserverMaster {
     /// Last transaction that was sent to all synchronized observers.
     relayed: Zxid,
     next_ping: Millis,
+    /// The interval between pings.
+    pub(crate) ping_ms: u64,
     log_reads: LogReads,
 }
 
@@ -99,6 +101,7 @@ impl ObserverMaster {
             observers: BTreeMap::new(),
             relayed: Zxid::ZERO,
             next_ping: Millis(0),
+            ping_ms: times.ping_ms(),
             log_reads: LogReads(VecDeque::new()),
         }
     }
@@ -152,7 +155,7 @@ impl ObserverMaster {
     /// Reports that an observer has connected.
     pub(crate) fn connected(&mut self, id: LearnerId, now: Millis) {
         if self.observers.is_empty() {
-            self.next_ping = now.plus(self.ping_ms());
+            self.next_ping = now.plus(self.ping_ms);
         }
         let observer = Observer {
             sid: None,
@@ -436,7 +439,7 @@ impl ObserverMaster {
         if self.observers.is_empty() || now < self.next_ping {
             return;
         }
-        self.next_ping = now.plus(self.ping_ms());
+        self.next_ping = now.plus(self.ping_ms);
         let late = self.observers.iter().filter(|(_, observer)| observer.deadline < now);
         let late: Vec<LearnerId> = late.map(|(id, _)| *id).collect();
         for id in late {
@@ -471,13 +474,6 @@ impl ObserverMaster {
             Stage::Connected | Stage::Informed | Stage::Ahead { .. } | Stage::CatchingUp | Stage::Syncing => {
                 self.times.init_ms().saturating_add(self.times.sync_ms())
             }
-        }
-    }
-
-    const fn ping_ms(&self) -> u64 {
-        match self.times.tick_ms / 2 {
-            0 => 1,
-            half => half,
         }
     }
 }

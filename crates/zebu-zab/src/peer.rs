@@ -78,6 +78,7 @@ pub enum Effect {
 
 /// A server's current role.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "a server has one role")]
 enum Role {
     /// The server is between roles. It is waiting until all transactions logged in the previous role are durable and
     /// applied. This variant holds the recent transactions, or `None` if they must be read from disk.
@@ -100,6 +101,8 @@ pub struct Peer {
     named: Option<Sid>,
     is_untrusted: bool,
     reads_log: bool,
+    /// The interval between pings to learners.
+    ping_ms: u64,
     sync_limits: SyncLimits,
     /// How long an elected server waits for a quorum of voters to report their accepted epochs, in milliseconds
     /// (`zookeeper.leader.maxTimeToWaitForEpoch`).
@@ -177,6 +180,7 @@ impl Peer {
             election: Election::new(config.sid, config.members.clone(), config.election, standing)
                 .with_limits(config.times),
             is_untrusted: config.is_untrusted,
+            ping_ms: config.times.ping_ms(),
             config,
             own,
             role: Role::Settling(Some(recent)),
@@ -219,6 +223,11 @@ impl Peer {
             epoch_wait_ms_max: ms_max,
             ..self
         }
+    }
+
+    /// Sets the interval between pings to learners, which is otherwise half a tick. Takes effect with the next role.
+    pub fn ping_every(&mut self, ms: u64) {
+        self.ping_ms = ms.max(1);
     }
 
     /// Injects faults into this server.
@@ -481,6 +490,14 @@ impl Peer {
         }
     }
 
+    /// Reports the learners that have been silent for longer than they have agreed to. A leader that has no quorum
+    /// without them steps down.
+    pub fn learners_are_silent(&mut self, silent: &[LearnerId]) {
+        if let Role::Leading(leader) = &mut self.role {
+            leader.give_up_on(silent);
+        }
+    }
+
     /// Reports that the connection to a learner was closed.
     pub fn learner_lost(&mut self, id: LearnerId, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.lost(id, effects));
@@ -686,6 +703,13 @@ impl Peer {
             self.election.refused_by(learner.leader());
         }
         self.learn(out, Learner::lost);
+    }
+
+    /// Reports that the leader has been silent for longer than it has agreed to.
+    pub fn leader_is_silent(&mut self, out: &mut Effects) {
+        self.learn(out, |learner, effects| {
+            learner.leave("the leader was silent for too long (silenceLimitMs)", effects);
+        });
     }
 
     /// Gives up the current role. `why` is the reason to show in the log message.

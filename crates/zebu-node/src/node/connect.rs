@@ -36,6 +36,10 @@ impl<C: Connection> Node<C> {
             .timeout_ms
             .max(common.config.session_timeout_ms_min)
             .min(common.config.session_timeout_ms_max);
+        if !replica.has_lease(timeout_ms.unsigned_abs().into(), now.mono) {
+            // This server is cut off. Whatever it knows of the session may be out of date.
+            return outputs.close(conn, Close::Now);
+        }
         let is_new = request.session == SessionId::NONE;
         let is_local = common.clients.local.is_live(request.session);
         let makes_local = common.config.local_sessions && !self.duty.is_alone();

@@ -95,9 +95,8 @@ pub(super) struct Learning<C> {
     pub(super) seen_at: Millis,
 }
 
-/// Maximum number of times per tick that a learner reports its active sessions to the leader. This is often enough to
-/// keep sessions alive, because the minimum session timeout is two ticks by default.
-const ACTIVITY_REPORTS_PER_TICK_MAX: u64 = 8;
+/// Most reports of active sessions that a learner makes within the shortest session timeout, or within two ticks.
+const ACTIVITY_REPORTS_MAX: u64 = 32;
 
 impl<C: Connection> Learning<C> {
     pub(super) fn new(now: Millis) -> Self {
@@ -300,8 +299,8 @@ impl<C: Connection> Learning<C> {
     ///
     /// Returns the time of the previous report, and the session id and timeout of each client that was active after
     /// that time but has since disconnected. The caller adds the clients that are still connected.
-    fn next_report(&mut self, now: Millis, tick_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
-        let is_due = now.since(self.reported_until) >= tick_ms / ACTIVITY_REPORTS_PER_TICK_MAX;
+    fn next_report(&mut self, now: Millis, interval_ms: u64) -> Option<(Millis, Vec<(SessionId, u64)>)> {
+        let is_due = now.since(self.reported_until) >= interval_ms;
         is_due.then(|| {
             let since = core::mem::replace(&mut self.reported_until, now);
             (since, core::mem::take(&mut self.departed))
@@ -400,11 +399,12 @@ impl<C: Connection> Node<C> {
     /// Returns no sessions if the last report was less than an eighth of a tick ago. This avoids scanning all clients
     /// on every ping: besides pinging every half tick, the leader also pings for each sync request.
     pub fn active_sessions(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
-        let tick_ms = self.common.config.tick_ms;
+        let config = &self.common.config;
+        let period_ms = (2 * config.tick_ms).min(config.session_timeout_ms_min.unsigned_abs().into());
         let report = self
             .duty
             .learning()
-            .and_then(|learning| learning.next_report(now, tick_ms));
+            .and_then(|learning| learning.next_report(now, period_ms / ACTIVITY_REPORTS_MAX));
         let clients = &self.common.clients;
         report.into_iter().flat_map(move |(since, departed)| {
             let connected = clients.all().filter_map(move |client| {
@@ -415,6 +415,15 @@ impl<C: Connection> Node<C> {
             let is_open = |(session, _): &(SessionId, u64)| clients.sessions.handle(*session).is_some();
             connected.chain(departed.into_iter().filter(is_open))
         })
+    }
+
+    /// Returns the time up to which [`Node::active_sessions`] has reported the activity of sessions.
+    #[must_use]
+    pub const fn activity_reported_until(&self) -> Millis {
+        match &self.duty {
+            Duty::Learning(learning) => learning.reported_until,
+            _ => Millis(0),
+        }
     }
 }
 

@@ -42,6 +42,7 @@ mod digests;
 pub(crate) mod forwarded;
 mod history;
 pub(crate) mod learn;
+mod lease;
 mod local;
 mod prepare;
 pub(crate) mod reconfig;

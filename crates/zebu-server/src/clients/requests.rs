@@ -346,6 +346,10 @@ impl Turn<'_> {
         if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
+        // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
+        if !held.replica.has_lease(self.handle.timeout_ms(), self.now) {
+            return (0, Flow::Closed);
+        }
         let reader = Reader {
             conn: self.conn,
             session: self.session,

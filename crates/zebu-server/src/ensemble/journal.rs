@@ -81,6 +81,12 @@ impl Journal {
             Event::ReconfigRefused(refusal) => {
                 tracing::warn!(target: LOG_TARGET, error = ?refusal.error, why = refusal.why, "refused a reconfiguration");
             }
+            Event::LeasesLapsed {
+                connections,
+                unconfirmed_ms,
+            } => {
+                tracing::warn!(target: LOG_TARGET, connections, unconfirmed_ms, "closed connections whose sessions could soon expire elsewhere: no leader with a quorum has confirmed them; check the network and the load of the servers");
+            }
             Event::UnexpectedAnswer => {
                 tracing::debug!(target: LOG_TARGET, "the leader sent a reply that matches no pending request");
             }

@@ -243,6 +243,9 @@ impl Task {
                 self.note_fit(&received);
                 received?;
             }
+            if !buffer.is_empty() {
+                link.moved();
+            }
             link.room(self.shared.memory.shares).await;
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(&mut buffer).await? == 0 {

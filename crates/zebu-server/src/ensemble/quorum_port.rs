@@ -437,6 +437,9 @@ impl Learner {
                     unhandled,
                 });
             }
+            if !buffer.is_empty() {
+                link.moved_if_synced();
+            }
             link.room(self.caller.listener.shared.memory.shares).await;
             buffer.reserve(READ_BYTES / 2);
             if socket.read_buf(buffer).await? == 0 {

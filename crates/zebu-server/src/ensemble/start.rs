@@ -8,7 +8,7 @@ use fastrand::Rng;
 use zebu_config::{Config, Listen, dynamic_files};
 use zebu_link::background::BackgroundRuntime;
 use zebu_link::protection::Protection;
-use zebu_member::{Member, MemberConfig};
+use zebu_member::{ContactTimes, Member, MemberConfig};
 use zebu_node::Host as _;
 use zebu_node::MemoryShares;
 use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, MemberAddress, Role};
@@ -109,10 +109,9 @@ pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result
         journal: Journal::new(sid, now),
         runtime,
     };
-    Ok(EnsembleDriver {
-        member: Member::new(member_config(config, memory), node, peer, &mut outside),
-        outside,
-    })
+    let mut member = Member::new(member_config(config, memory), node, peer, &mut outside);
+    member.keep_contact(contact_times(config));
+    Ok(EnsembleDriver { member, outside })
 }
 
 fn peer(config: &Config, data: OwnData) -> Peer {
@@ -169,6 +168,16 @@ fn member_config(config: &Config, memory: MemoryShares) -> MemberConfig {
         // operator. In that case, assume that this server has been a member before.
         was_member: ensemble.membership.version > ConfigVersion::default(),
     }
+}
+
+fn contact_times(config: &Config) -> ContactTimes {
+    let tick_ms = u64::from(config.tick_time_ms);
+    let sync_ticks = config
+        .ensemble
+        .sync_limit_ticks
+        .map_or(1, |ticks| u64::from(ticks.get()));
+    let session_ms_min = u64::from(config.sessions.min_timeout_ms);
+    ContactTimes::new(tick_ms, tick_ms * sync_ticks, session_ms_min, config.silence_limit_ms)
 }
 
 fn open_election_port(

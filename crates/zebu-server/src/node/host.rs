@@ -169,11 +169,10 @@ impl Host for ServerHost {
     /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
     /// which saves two thread switches. Otherwise, the batch is handed to the log thread, which writes it in parallel.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
-        // Start a new log file if this batch is the first after a snapshot. Switching files is safe here, because no
-        // thread is writing to the log.
+        // Start a new log file if this batch is the first after a snapshot.
         let first = batch.records().next().map(|(zxid, _)| zxid);
-        if first.is_some_and(|first| self.snapshots.rolls.take_due(first)) && !self.log.roll() {
-            return Err(Stopped);
+        if first.is_some_and(|first| self.snapshots.rolls.take_due(first)) {
+            self.log.roll();
         }
         self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
         let (disks, bytes) = (&self.shared.storage.disk_room, batch.disk_bytes());

@@ -22,8 +22,12 @@ const LOG_TARGET: &str = "zebu_server::log_thread";
 /// How often a batch that does not fit checks the disk again.
 const ROOM_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Writer for the current log file; `None` while log files are being truncated or replaced.
-type Writer = Arc<Mutex<Option<LogWriter>>>;
+struct Writer {
+    /// The writer of the current log file; `None` while log files are being truncated or replaced.
+    log: Option<LogWriter>,
+    /// Whether the next batch begins a new file.
+    is_roll_due: bool,
+}
 
 /// When a flush ended, and how long it took.
 pub(crate) struct FlushTime {
@@ -33,7 +37,7 @@ pub(crate) struct FlushTime {
 
 /// The transaction log. Either the node thread or the log thread writes to it, never both at the same time.
 pub(crate) struct Log {
-    writer: Writer,
+    writer: Arc<Mutex<Writer>>,
     batches: Option<Sender<LogBatch>>,
     thread: Option<JoinHandle<()>>,
     shared: Arc<Shared>,
@@ -45,7 +49,10 @@ impl Log {
     /// # Errors
     /// If the thread cannot be started.
     pub(crate) fn start(shared: &Arc<Shared>, writer: LogWriter) -> std::io::Result<Self> {
-        let writer = Arc::new(Mutex::new(Some(writer)));
+        let writer = Arc::new(Mutex::new(Writer {
+            log: Some(writer),
+            is_roll_due: false,
+        }));
         let (batches, received) = channel();
         let thread = {
             let (shared, writer) = (shared.clone(), writer.clone());
@@ -73,23 +80,16 @@ impl Log {
         }
     }
 
-    /// Rolls the log, so that the next transaction goes into a new file. Must not be called while a batch of
-    /// transactions is being written.
-    pub(crate) fn roll(&self) -> bool {
-        let rolled = self.writer.lock().as_mut().map_or(Ok(()), LogWriter::roll);
-        match rolled {
-            Ok(()) => true,
-            Err(error) => {
-                fail(&self.shared, &error);
-                false
-            }
-        }
+    /// Makes the next batch go into a new file. Closing the old one can wait for the disk, so it is left to the thread
+    /// that writes the batch. Must not be called while a batch is being written.
+    pub(crate) fn roll(&self) {
+        self.writer.lock().is_roll_due = true;
     }
 
     /// Closes the current log file and switches to `writer`. Must not be called while a batch of transactions is being
     /// written. If `writer` is `None`, nothing may be logged until a new writer is set.
     pub(crate) fn replace(&self, writer: Option<LogWriter>) {
-        *self.writer.lock() = writer;
+        self.writer.lock().log = writer;
     }
 
     /// Returns the total size of all transactions flushed so far, in bytes. This never waits for the disk.
@@ -112,7 +112,7 @@ impl Log {
     }
 }
 
-fn run(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batches: &Receiver<LogBatch>) {
+fn run(shared: &Shared, writer: &Mutex<Writer>, batches: &Receiver<LogBatch>) {
     while let Ok(batch) = batches.recv() {
         if !wait_for_room(shared, &batch) || flush(shared, writer, &batch).is_none() {
             return;
@@ -135,18 +135,24 @@ fn wait_for_room(shared: &Shared, batch: &LogBatch) -> bool {
     true
 }
 
-fn flush(shared: &Shared, writer: &Mutex<Option<LogWriter>>, batch: &LogBatch) -> Option<FlushTime> {
+fn flush(shared: &Shared, writer: &Mutex<Writer>, batch: &LogBatch) -> Option<FlushTime> {
     let mut held = writer.lock();
-    let writer = held.as_mut().expect("no batch is written while log files are replaced");
+    let is_roll_due = std::mem::take(&mut held.is_roll_due);
+    let writer = held
+        .log
+        .as_mut()
+        .expect("no batch is written while log files are replaced");
     let _writing = activity::during(Activity::WriteLog);
     let started = Instant::now();
     let (log, writes) = (&shared.stats.log, &shared.stats.writes);
     let mut sizes = Collected::default();
-    let written = batch
-        .records()
-        .try_for_each(|(zxid, bytes)| {
-            sizes.add_txn(writes, bytes);
-            writer.append(zxid, bytes)
+    let rolled = if is_roll_due { writer.roll() } else { Ok(()) };
+    let written = rolled
+        .and_then(|()| {
+            batch.records().try_for_each(|(zxid, bytes)| {
+                sizes.add_txn(writes, bytes);
+                writer.append(zxid, bytes)
+            })
         })
         .and_then(|()| writer.flush());
     shared.note_log_position(writer.position());

@@ -584,6 +584,7 @@ impl Outside for Machine {
 
     fn keep_committed_config(&mut self, config: &Arc<QuorumConfig>) -> Result<(), Stopped> {
         self.crash_sometimes()?;
+        self.busy_ms += self.conditions.epoch_ms;
         self.kept.borrow_mut().committed = config.clone();
         self.crash_sometimes()
     }
@@ -709,6 +710,7 @@ impl Outside for Machine {
             Event::UnexpectedAnswer => panic!("the leader has answered a question that was not asked"),
             Event::Looking
             | Event::Found
+            | Event::LeasesLapsed { .. }
             | Event::Connecting { .. }
             | Event::CommitReceived(_)
             | Event::ReconfigRefused(_) => return,

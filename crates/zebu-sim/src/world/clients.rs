@@ -37,7 +37,7 @@ pub(super) struct Client {
     home: Option<usize>,
     pub(super) session: SessionId,
     password: Vec<u8>,
-    timeout_ms: i32,
+    pub(super) timeout_ms: i32,
     /// Whether the session was created by a server that had no leader at the time. Such a session exists only on that
     /// server.
     is_read_only: bool,
@@ -635,6 +635,7 @@ impl World {
     /// Checks that the leader did not expire a session too early (invariant I8). The client must have been silent for
     /// the whole session timeout. The check applies only during periods with no injected faults.
     pub(super) fn session_expired(&self, session: SessionId) -> Result<(), String> {
+        self.check_lease(session)?;
         let Some(steady) = self.steady_since else { return Ok(()) };
         let Some(client) = self.clients.iter().find(|client| client.session == session) else {
             return Ok(());

@@ -61,7 +61,10 @@ impl World {
                 let server = &mut self.servers[one];
                 server.paused_until = server.paused_until.max(until);
             }
-            10 if self.random.once_in(2) => self.servers[one].clock_ahead += self.random.between(100, 8000),
+            10 if self.random.once_in(2) => {
+                let ms = self.random.between(100, 8000);
+                self.jump(one, ms);
+            }
             10 => {
                 // The wall clock jumps forward or back.
                 let ms = i64::try_from(self.random.below(20_000)).unwrap_or(0);

@@ -10,7 +10,7 @@ use super::*;
 use crate::server::{self, Process, Setup, copy_of};
 
 /// `minSessionTimeout` in the simulated servers.
-const SESSION_MS_MIN: i32 = 400;
+pub(super) const SESSION_MS_MIN: i32 = 400;
 
 impl World {
     pub(super) fn start(&mut self, index: usize) -> Outcome<()> {
@@ -101,6 +101,9 @@ impl World {
         match Process::start(&self.servers[index].disk, setup) {
             Ok(mut process) => {
                 process.member.peer_mut().put_in(self.faults(index));
+                if let Some(times) = self.contact_times(index) {
+                    process.member.keep_contact(times);
+                }
                 let own = process.member.peer().own();
                 let server = &mut self.servers[index];
                 server.private.has_lost_log = false;

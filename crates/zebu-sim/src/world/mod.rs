@@ -5,6 +5,7 @@ mod election;
 mod faults;
 mod implementation;
 mod lasting;
+mod leases;
 mod life;
 mod membership;
 mod queue;
@@ -85,6 +86,8 @@ struct Server {
     lacks_memory_until: u64,
     /// How far the server's monotonic clock is ahead of simulation time, in milliseconds.
     clock_ahead: u64,
+    /// When the monotonic clock last jumped ahead.
+    jumped_at: u64,
     /// Sum of all adjustments to the server's wall clock, in milliseconds. Negative if the clock was set back overall.
     wall_ahead: i64,
     /// Whether the server has ever been eligible to vote at startup. To be eligible, a server must either have its data
@@ -119,6 +122,7 @@ impl Server {
             exhausted_until: 0,
             lacks_memory_until: 0,
             clock_ahead: 0,
+            jumped_at: 0,
             wall_ahead: 0,
             was_trusted: false,
             is_gone: false,

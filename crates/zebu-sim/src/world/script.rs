@@ -231,7 +231,7 @@ impl Ensemble {
 
     /// Moves a server's clocks ahead by `ms`.
     pub fn jump(&mut self, index: usize, ms: u64) {
-        self.world.servers[index].clock_ahead += ms;
+        self.world.jump(index, ms);
     }
 
     /// Sets a server's wall clock ahead by `ms`, or back if `ms` is negative. The monotonic clock is not affected.

@@ -18,7 +18,8 @@ pub(super) struct Line {
     /// arrive earlier.
     last: [u64; 2],
     /// Whether the server's end of the connection is open.
-    is_open: bool,
+    pub(super) is_open: bool,
+    pub(super) opened_at: u64,
 }
 
 /// Input to a server from a client.
@@ -43,6 +44,7 @@ impl World {
             socket: Socket::new(conn),
             last: [self.now; 2],
             is_open: true,
+            opened_at: self.now,
         };
         self.lines.insert(conn, line);
         self.send_to_server(conn, ToServer::Connect(request));
@@ -153,6 +155,9 @@ fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket,
             break;
         }
         if !machine.replica.is_serving() {
+            return machine.outbox.end(socket.id());
+        }
+        if !machine.replica.has_lease(session.timeout_ms(), now.mono) {
             return machine.outbox.end(socket.id());
         }
         let reader = Reader {

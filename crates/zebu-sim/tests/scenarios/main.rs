@@ -2,6 +2,7 @@
 //! are covered by randomized simulations and by the tests of other crates.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+mod contact;
 mod disks;
 mod history;
 mod identity;

@@ -125,7 +125,11 @@ fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
         assert_eq!(ensemble.session(client), session, "and no client");
         ensemble.recover().map(|_| ())
     };
-    holds(plan(3), scenario, &[Bug::PauseJudged]);
+    let plan = Plan {
+        silence_ms: Some(0),
+        ..plan(3)
+    };
+    holds(plan, scenario, &[Bug::PauseJudged]);
 }
 
 /// Clients that connect during an election are served by the new leader without having to reconnect.

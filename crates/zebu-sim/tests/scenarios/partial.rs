@@ -55,14 +55,14 @@ fn a_failed_winner_leads_if_the_quorum_needs_its_history() {
 }
 
 #[test]
-fn a_deaf_leader_costs_sync_limit_and_one_election() {
+fn a_deaf_leader_costs_the_limit_for_silence_and_one_election() {
     for impairment in [Impairment::Deaf, Impairment::HalfDeaf] {
         let scenario = |seed, plan| {
             let mut ensemble = Ensemble::serving(seed, plan)?;
             let leader = ensemble.leader()?;
             ensemble.impair(leader, impairment, 0);
             ensemble.write(leader)?;
-            ensemble.check_service(&followers(leader), 3000)?;
+            ensemble.check_service(&followers(leader), 2000)?;
             ensemble.recover().map(drop)
         };
         holds(plan(3), scenario, &[Bug::DeafLeaderStands]);

@@ -110,7 +110,7 @@ impl Leader {
     }
 
     /// Returns whether a quorum has replied to the given ping round or a later one.
-    fn has_answered(&self, round: u64) -> bool {
+    pub(super) fn has_answered(&self, round: u64) -> bool {
         let follows = self.count(|learner| learner.is_synced() && learner.answered_round >= round);
         self.has_quorums(|sid| follows.contains(&sid))
     }
@@ -137,6 +137,7 @@ impl Leader {
         match learner.pings.pop_front() {
             Some(round) => {
                 learner.answered_round = round;
+                self.confirm_rounds();
                 self.answer_syncs(out);
                 self.ping_for_syncs(out);
             }
@@ -174,7 +175,7 @@ impl Leader {
         if now < self.next_ping {
             return;
         }
-        self.next_ping = now.plus((self.times.tick_ms / 2).max(1));
+        self.next_ping = now.plus(self.ping_ms);
         self.keep_needed();
         let sync_ms = self.times.sync_ms();
         let late: Vec<(LearnerId, &'static str)> = self
@@ -191,8 +192,11 @@ impl Leader {
                     // A synchronized learner has nothing to send until a quorum is synchronized and the epoch is
                     // established. Do not treat its silence during that time as a timeout.
                     let may_be_silent = learner.is_synced() && self.phase != Phase::Broadcast;
-                    (learner.deadline < now && !may_be_silent)
-                        .then_some((*id, "the learner was silent for too long (syncLimit)"))
+                    let why = match learner.deadline {
+                        contact::GIVEN_UP => "the learner was silent for too long (silenceLimitMs)",
+                        _ => "the learner was silent for too long (syncLimit)",
+                    };
+                    (learner.deadline < now && !may_be_silent).then_some((*id, why))
                 }
             })
             .collect();
@@ -219,5 +223,6 @@ impl Leader {
             }
         }
         self.ping(|_| true, out);
+        self.time_round(now);
     }
 }

@@ -4,6 +4,7 @@
 //! Source: `org.apache.zookeeper.server.quorum.Leader`, `LearnerHandler`.
 
 mod broadcast;
+mod contact;
 mod discovery;
 mod leadership;
 mod oracle;
@@ -46,6 +47,14 @@ pub struct Times {
 }
 
 impl Times {
+    /// The interval between the pings of a Java server.
+    pub(crate) const fn ping_ms(&self) -> u64 {
+        match self.tick_ms / 2 {
+            0 => 1,
+            half => half,
+        }
+    }
+
     pub(crate) const fn init_ms(&self) -> u64 {
         self.tick_ms.saturating_mul(self.init_limit)
     }
@@ -214,6 +223,11 @@ pub struct Leader {
     /// Whether the last check of the timeouts has disconnected a voter.
     has_dropped_voter: bool,
     next_ping: Millis,
+    /// The interval between pings.
+    pub(crate) ping_ms: u64,
+    /// The periodic ping rounds that no quorum has answered yet, and when they began.
+    timed_rounds: VecDeque<(u64, Millis)>,
+    confirmed_at: Option<Millis>,
     /// When to next send the configuration to members that are not connected to this leader.
     next_call: Millis,
     round: u64,
@@ -308,6 +322,9 @@ impl Leader {
             stalled: None,
             has_dropped_voter: false,
             next_ping: now,
+            ping_ms: times.ping_ms(),
+            timed_rounds: VecDeque::new(),
+            confirmed_at: None,
             next_call: now,
             round: 0,
             sync_round: None,

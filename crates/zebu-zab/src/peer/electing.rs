@@ -158,6 +158,7 @@ impl Peer {
                 let mut leader = Leader::new(config.sid, config.members.clone(), config.times, own, history, now);
                 leader.pass_over(self.election.failed_winners());
                 leader.limit_syncs(self.sync_limits);
+                leader.ping_ms = self.ping_ms;
                 if self.reads_log {
                     leader.read_log();
                 }
@@ -186,7 +187,9 @@ impl Peer {
                 if self.faults.goes_back {
                     learner.take_any_epoch();
                 }
-                self.role = Role::Learning(learner, ObserverMaster::new(config.sid, config.times));
+                let mut observers = ObserverMaster::new(config.sid, config.times);
+                observers.ping_ms = self.ping_ms;
+                self.role = Role::Learning(learner, observers);
                 out.push(Effect::Learn(LearnerEffect::Connect(leader)));
             }
         }

@@ -71,7 +71,7 @@ pub(crate) struct Link {
     log: Mutex<Option<LogPartReader>>,
     unhandled: AtomicUsize,
     has_room: Notify,
-    /// Whether a tree transfer has made progress since the last call to [`Link::take_progress`].
+    /// Whether a transfer has made progress since the last call to [`Link::take_progress`].
     has_moved: AtomicBool,
     /// Number of packets received, and how many of them were forwarded client requests.
     received: AtomicU64,
@@ -457,12 +457,19 @@ impl Link {
         self.queue.lock().is_over
     }
 
-    /// Records that a tree transfer has made progress.
+    /// Records that a part of a learner's message has arrived. Before the learner is in sync, that extends no timeout.
+    pub(crate) fn moved_if_synced(&self) {
+        if self.is_reported.load(Ordering::Relaxed) {
+            self.moved();
+        }
+    }
+
+    /// Records that the transfer of a tree or of a long message has made progress.
     pub(crate) fn moved(&self) {
         self.has_moved.store(true, Ordering::Relaxed);
     }
 
-    /// Returns whether any part of a snapshot has been sent or received on this connection since the last call.
+    /// Returns whether a transfer has made progress on this connection since the last call.
     pub(crate) fn take_progress(&self) -> bool {
         self.has_moved.swap(false, Ordering::Relaxed)
     }

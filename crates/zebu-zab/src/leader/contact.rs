@@ -1,0 +1,49 @@
+//! What a leader knows of its contact with a quorum.
+
+use super::*;
+
+/// Most ping rounds whose times are remembered. Forgetting one only delays a confirmation.
+const TIMED_ROUNDS_MAX: usize = 256;
+
+/// The deadline of a learner that has been silent for longer than it has agreed to.
+pub(super) const GIVEN_UP: Millis = Millis(0);
+
+impl Leader {
+    /// The latest time at which this server is known to have led: it then sent pings that a quorum has answered.
+    #[must_use]
+    pub const fn confirmed_at(&self) -> Option<Millis> {
+        self.confirmed_at
+    }
+
+    /// Remembers that the newest round of pings was sent at `now`.
+    pub(super) fn time_round(&mut self, now: Millis) {
+        if self.phase == Phase::Broadcast && self.timed_rounds.len() < TIMED_ROUNDS_MAX {
+            self.timed_rounds.push_back((self.round, now));
+        }
+        self.confirm_rounds();
+    }
+
+    pub(super) fn confirm_rounds(&mut self) {
+        while let Some(&(round, at)) = self.timed_rounds.front()
+            && !self.is_retired
+            && self.has_answered(round)
+        {
+            self.confirmed_at = Some(at);
+            self.timed_rounds.pop_front();
+        }
+    }
+
+    /// Lets these learners time out at the next tick, unless the others are a quorum or they are heard by then.
+    pub(crate) fn give_up_on(&mut self, silent: &[LearnerId]) {
+        let is_heard = |sid| {
+            let mut heard = self.learners.iter().filter(|(id, _)| !silent.contains(id));
+            sid == self.me || heard.any(|(_, learner)| learner.sid == Some(sid) && learner.follows())
+        };
+        if silent.is_empty() || self.has_quorums(is_heard) {
+            return;
+        }
+        for (_, learner) in self.learners.iter_mut().filter(|(id, _)| silent.contains(id)) {
+            learner.deadline = GIVEN_UP;
+        }
+    }
+}
