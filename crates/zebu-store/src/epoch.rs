@@ -20,6 +20,14 @@ pub enum EpochFile {
 }
 
 impl EpochFile {
+    /// Reads this file in `dir`, a `version-2` directory, without opening a store. Returns `None` if it does not exist.
+    ///
+    /// # Errors
+    /// If the file cannot be read or does not contain a number.
+    pub fn read(self, disk: &dyn Disk, dir: &Path) -> Result<Option<Epoch>, StoreError> {
+        read_epoch_at(disk, &dir.join(self.name()))
+    }
+
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Accepted => "acceptedEpoch",
@@ -116,7 +124,7 @@ impl Store {
 
 impl Shared {
     pub(crate) fn read_epoch(&self, file: EpochFile) -> Result<Option<Epoch>, StoreError> {
-        read_epoch_at(&*self.disk, &self.snapshot_dir.join(file.name()))
+        file.read(&*self.disk, &self.snapshot_dir)
     }
 
     pub(crate) fn write_epoch(&self, file: EpochFile, epoch: Epoch) -> Result<(), StoreError> {

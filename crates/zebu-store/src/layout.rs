@@ -7,7 +7,7 @@ use zebu_proto::Zxid;
 use crate::{Disk, RecoverySink, Sections, StoreError, snapshot};
 
 /// Subdirectory of `dataDir` and `dataLogDir` that holds the data files. The number is the format version.
-pub(crate) const VERSION_DIR: &str = "version-2";
+pub const VERSION_DIR: &str = "version-2";
 /// Prefix for files that are still being written. Opening a store removes any that were left behind.
 ///
 /// This has to be a prefix, because Java ZooKeeper reads every file whose name starts with `log.<number>` or
@@ -116,9 +116,34 @@ impl SnapshotFile {
         })
     }
 
+    /// Recognizes a snapshot by its first bytes, because a copy can have any name. The zxid is 0 unless the name has one.
+    /// Returns `None` for other files.
+    ///
+    /// # Errors
+    /// If the file cannot be read.
+    pub fn detect(disk: &dyn Disk, path: &Path) -> Result<Option<Self>, StoreError> {
+        let mut start = [0; 8];
+        let read = disk.open(path).and_then(|file| file.read_at(&mut start, 0));
+        let compression = match &start[..read.map_err(|error| StoreError::io("read", path, error))?] {
+            [b'Z', b'K', b'S', b'N', ..] => Compression::None,
+            [0x1f, 0x8b, ..] => Compression::Gz,
+            b"\x82SNAPPY\0" => Compression::Snappy,
+            _ => return Ok(None),
+        };
+        Ok(Some(Self {
+            zxid: file_name(path)
+                .and_then(parse_snapshot_name)
+                .map_or(Zxid::ZERO, |(zxid, _)| zxid),
+            compression,
+            len: file_len(disk, path)?,
+            path: path.into(),
+        }))
+    }
+
     /// Returns whether the snapshot has its final name. An interrupted server may leave snapshots under temporary
     /// names.
-    pub(crate) fn has_final_name(&self) -> bool {
+    #[must_use]
+    pub fn has_final_name(&self) -> bool {
         file_name(&self.path) == Some(&*snapshot_name(self.zxid, self.compression))
     }
 
@@ -240,7 +265,7 @@ fn parse_hex(hex: &str) -> Option<Zxid> {
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub(crate) fn list_logs(disk: &dyn Disk, dir: &Path) -> Result<Vec<LogFile>, StoreError> {
+pub fn list_logs(disk: &dyn Disk, dir: &Path) -> Result<Vec<LogFile>, StoreError> {
     let mut files: Vec<LogFile> = entries(disk, dir)?
         .into_iter()
         .filter_map(|entry| {
@@ -261,7 +286,7 @@ pub(crate) fn list_logs(disk: &dyn Disk, dir: &Path) -> Result<Vec<LogFile>, Sto
 ///
 /// # Errors
 /// If the directory cannot be read.
-pub(crate) fn list_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, StoreError> {
+pub fn list_snapshots(disk: &dyn Disk, dir: &Path) -> Result<Vec<SnapshotFile>, StoreError> {
     let mut files: Vec<SnapshotFile> = entries(disk, dir)?
         .into_iter()
         .filter_map(|entry| {

@@ -67,6 +67,8 @@ pub(crate) struct ReadRules {
     /// its buffer as fits, and later appends the whole buffer again. Java ZooKeeper itself cannot read the resulting
     /// file ("Unreasonable length"). A partial write is skipped only if the next complete record has the expected zxid.
     pub(crate) rejoins: bool,
+    /// Whether another process may be appending to the file. The file then ends where the reader first meets the writer.
+    pub(crate) is_in_use: bool,
 }
 
 impl ReadRules {
@@ -82,6 +84,7 @@ impl ReadRules {
             record_bytes_max,
             marked: newest_marked(disk, dir)?,
             rejoins: false,
+            is_in_use: false,
         })
     }
 }
@@ -197,11 +200,37 @@ impl LogFileReader {
                 }
                 Found::Broken { problem, whole } => (problem, whole),
             };
+            let unfinished = FileEnd::Torn { offset, problem };
+            if self.end.is_none() && self.was_being_written()? {
+                self.end = Some(unfinished);
+            }
             if self.end.is_none() && !self.rejoin(offset)? {
-                self.end = Some(self.judge(offset, whole, problem)?);
+                self.end = Some(match self.judge(offset, whole, problem) {
+                    // The later data that suggests damage may have been written during the search for it.
+                    Err(_) if self.was_being_written()? => unfinished,
+                    end => end?,
+                });
             }
         }
         Ok(None)
+    }
+
+    /// Forgets everything after the cursor, so that the next read finds what was appended in the meantime.
+    pub(crate) fn resume(&mut self) -> Result<(), StoreError> {
+        let len = self.file.len();
+        self.len = len.map_err(|error| StoreError::io("read", &self.log.path, error))?;
+        self.buffer.truncate(self.read);
+        self.end = None;
+        Ok(())
+    }
+
+    /// Returns whether another process has completed the invalid record at the cursor since it was read.
+    fn was_being_written(&mut self) -> Result<bool, StoreError> {
+        if !self.rules.is_in_use {
+            return Ok(false);
+        }
+        self.resume()?;
+        Ok(matches!(self.look()?, Found::Record { .. }))
     }
 
     /// Returns the body of the record most recently returned by [`LogFileReader::next`].
@@ -235,6 +264,7 @@ impl LogFileReader {
         }
         let end = match self.end_of_data(0)? {
             end if end <= HEADER_BYTES => FileEnd::NoHeader,
+            _ if self.rules.is_in_use && self.read_range(0, header::MAGIC.len())? == header::MAGIC => FileEnd::NoHeader,
             _ => self.judge(0, HEADER_LEN, LogProblem::Header)?,
         };
         // A file without a header cannot contain a usable record.
@@ -298,7 +328,7 @@ impl LogFileReader {
 
     /// Tries to skip a partial write that a Java server left at `offset`, and returns whether it succeeded. To ensure
     /// that no transaction is lost, the next complete record must continue the zxid sequence without a gap. Does
-    /// nothing unless `ReadRules::rejoins` is set, which is the case only during recovery.
+    /// nothing unless `ReadRules::rejoins` is set.
     fn rejoin(&mut self, offset: u64) -> Result<bool, StoreError> {
         let is_java =
             self.rules.marked != Some(self.log.first) && self.mark_before(self.end_of_data(offset)?)?.is_none();

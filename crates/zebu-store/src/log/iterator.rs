@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use zebu_proto::Zxid;
 
+use super::newest::newest_marked;
 use super::{FileEnd, LogFileReader, PREFIX_BYTES, ReadRules, is_failure};
 use crate::log::file::RawRecord;
 use crate::{Disk, LogFile, LogProblem, StoreError, layout};
@@ -52,6 +53,8 @@ pub struct LogIterator {
     /// Index in `files` of the next file to read.
     upcoming: usize,
     current: Option<LogFileReader>,
+    /// The reader of the last file after it has reached the end, if the file may still grow.
+    paused: Option<LogFileReader>,
     /// Transactions up to this one are skipped.
     base: Zxid,
     /// Last transaction to read.
@@ -102,6 +105,53 @@ impl LogIterator {
         Self::over(disk, vec![file], base, rules)
     }
 
+    /// Reads the transactions after `base` from `files`, oldest first, while a server may be appending to the last one.
+    /// Returns at least everything that was written before the files were listed. Changes and locks nothing.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn in_use(
+        disk: Arc<dyn Disk>,
+        files: &[LogFile],
+        base: Zxid,
+        record_bytes_max: usize,
+    ) -> Result<Self, StoreError> {
+        let dir = files.first().and_then(|file| file.path.parent());
+        let rules = ReadRules {
+            record_bytes_max,
+            marked: dir.map(|dir| newest_marked(&*disk, dir)).transpose()?.flatten(),
+            rejoins: true,
+            is_in_use: true,
+        };
+        let start = files.iter().rposition(|file| file.first.0.saturating_sub(1) <= base.0);
+        Ok(Self::new(disk, files[start.unwrap_or(0)..].to_vec(), base, rules))
+    }
+
+    /// Continues after the end of a log that is in use. `files` is a new listing of its directory. The last file is read
+    /// to its end again before any new one: it is known to be complete only now that it has a successor.
+    pub(super) fn resume(&mut self, mut files: Vec<LogFile>) -> Result<(), StoreError> {
+        let known = self.files.last().map(|file| file.first);
+        files.retain(|file| Some(file.first) > known);
+        // A server that restarts removes a file without records, and creates it again.
+        while let Some(file) = files.last()
+            && LogFileReader::open(&*self.disk, file.clone(), self.rules)?
+                .next()?
+                .is_none()
+        {
+            files.pop();
+        }
+        self.files.extend(files);
+        if let Some(reader) = self.paused.take() {
+            self.current.insert(reader).resume()?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether [`LogIterator::next`] has reached the end.
+    pub(super) fn is_at_end(&self) -> bool {
+        self.current.is_none() && self.upcoming == self.files.len()
+    }
+
     /// Creates an iterator over the transactions in `files` that come after the zxid `base`. The files must be sorted
     /// from oldest to newest. Ignores trailing files that contain no records.
     pub(crate) fn over(
@@ -142,6 +192,7 @@ impl LogIterator {
             files,
             upcoming: 0,
             current: None,
+            paused: None,
             base,
             until: None,
             last: None,
@@ -316,7 +367,7 @@ impl LogIterator {
             return Ok(());
         };
         self.tail = Some(end);
-        if !reader.skipped().is_empty() {
+        if !reader.skipped().is_empty() && !self.rules.is_in_use {
             let file = (reader.log().clone(), reader.skipped().to_vec());
             self.skipped.push(file);
         }
@@ -326,6 +377,9 @@ impl LogIterator {
         // new file after a crash. If a transaction was lost there, the next record's zxid reveals the gap.
         if end == FileEnd::NoHeader && !is_last {
             return Err(reader.damage(0, LogProblem::EmptyFile, None));
+        }
+        if is_last && self.rules.is_in_use {
+            self.paused = Some(reader);
         }
         Ok(())
     }

@@ -16,6 +16,7 @@ mod newest;
 pub mod records;
 mod repair;
 mod rolls;
+mod tail;
 mod writer;
 
 pub(crate) use file::{FileEnd, LogFileReader, ReadRules};
@@ -23,6 +24,7 @@ pub(crate) use iterator::follows;
 pub use iterator::{LogIterator, LogRecord};
 pub(crate) use repair::{cut_at, cut_out, make_writable, write_again};
 pub use rolls::LogRolls;
+pub use tail::LogTail;
 pub use writer::LogWriter;
 
 use zebu_proto::Zxid;
