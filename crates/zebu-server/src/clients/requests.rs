@@ -419,6 +419,7 @@ impl Turn<'_> {
             tally.add_events(resumed);
             let reply_bytes = queue.rope.len().saturating_sub(before + resumed.event_bytes);
             tally.add_reply(&frame, reply_bytes);
+            self.count_for_busiest(&frame);
             if after == After::Close {
                 flow = Flow::Wait;
                 break;
@@ -487,6 +488,7 @@ impl Turn<'_> {
             }
             used += frame.whole.len();
             self.submitted.push(&frame);
+            self.count_for_busiest(&frame);
             self.state.node_lists_bytes += list_bytes;
             if self.submitted.len() >= batch_max {
                 self.submit();
@@ -501,6 +503,12 @@ impl Turn<'_> {
             (frame, list_bytes) = (next, cost);
         }
         (used, flow)
+    }
+
+    #[inline]
+    fn count_for_busiest(&self, frame: &RequestFrame<'_>) {
+        let sender = || (self.session, self.conn.peer);
+        self.shared.stats.busiest.add(frame, self.now, sender);
     }
 
     /// Returns whether a request of this size is admitted. A large request is rejected if there is not enough memory

@@ -83,11 +83,7 @@ pub(crate) fn lacks_required_id(config: &Config, ids: &[Id]) -> bool {
 /// they would have there.
 pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> Result<Vec<Id>, Closed> {
     let config = &shared.config;
-    match config.admin.console_nodes.unwrap_or_default() {
-        ConsoleNodes::Off => return Err(Closed::Off),
-        ConsoleNodes::Local if !visitor.is_here => return Err(Closed::NotLocal),
-        ConsoleNodes::Local | ConsoleNodes::All => {}
-    }
+    check_console_nodes(config, visitor.is_here)?;
     // The admin port itself asks only its TLS clients for a certificate, and may accept plain text too.
     if config.admin.need_client_auth && visitor.certificate.is_none() {
         return Err(Closed::NoCertificate);
@@ -97,6 +93,24 @@ pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> 
     match lacks_required_id(config, &visitor.ids) {
         true => Err(Closed::NoLogin),
         false => Ok(visitor.ids),
+    }
+}
+
+/// Admits somebody who has passed a client port to the statistics by path. They show more than a session can read, the
+/// paths that others use, so `console.nodes` applies as well.
+pub(crate) fn admit_to_statistics(config: &Config, is_here: bool, ids: &[Id]) -> Result<(), Closed> {
+    check_console_nodes(config, is_here)?;
+    match lacks_required_id(config, ids) {
+        true => Err(Closed::NoLogin),
+        false => Ok(()),
+    }
+}
+
+fn check_console_nodes(config: &Config, is_here: bool) -> Result<(), Closed> {
+    match config.admin.console_nodes.unwrap_or_default() {
+        ConsoleNodes::Off => Err(Closed::Off),
+        ConsoleNodes::Local if !is_here => Err(Closed::NotLocal),
+        ConsoleNodes::Local | ConsoleNodes::All => Ok(()),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -43,12 +44,16 @@ pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &R
     .await
 }
 
-fn describe(shared: &Shared, conn: &Conn) -> Value {
+pub(super) fn address(peer: SocketAddr) -> String {
+    SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()
+}
+
+pub(super) fn describe(shared: &Shared, conn: &Conn) -> Value {
     let stats = conn.outbox.peek().stats;
     let session = conn.session_handle();
     let ephemerals = session.map_or(0, |session| shared.replica.read().tree().ephemerals_of(session.id()));
     json!({
-        "address": std::net::SocketAddr::new(conn.peer.ip().to_canonical(), conn.peer.port()).to_string(),
+        "address": address(conn.peer),
         "session": session.map(|session| session.id().to_string()),
         "connectedMs": shared.clock.mono().since(conn.opened),
         "requests": stats.received,
@@ -59,16 +64,20 @@ fn describe(shared: &Shared, conn: &Conn) -> Value {
     })
 }
 
-/// A path and the number of clients that watch it.
+/// A path and the numbers of clients that watch its data and its children.
 pub(super) struct Watched {
     path: Arc<str>,
-    clients: usize,
+    data: usize,
+    children: usize,
 }
 
 /// Handles the console's `watches` request: returns the total number of watches and the most watched paths. Omits a
 /// path if ACLs would keep the caller from finding it by browsing the tree.
 pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Caller) -> Answer {
-    let totals = shared.watches.0.lock().totals();
+    let (totals, all) = {
+        let watches = shared.watches.0.lock();
+        (watches.totals(), watches.len())
+    };
     let select: fn(&Console) -> &Kept<Vec<Watched>> = |console| &console.watched;
     let found = kept::latest(shared, console, select, count_watches);
     let most: Option<Vec<Value>> = match found {
@@ -81,13 +90,14 @@ pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
             let shown = visible.take(SHOWN_MAX);
             Some(
                 shown
-                    .map(|watched| json!({ "path": &*watched.path, "clients": watched.clients }))
+                    .map(|watched| json!({ "path": &*watched.path, "clients": watched.data, "childClients": watched.children }))
                     .collect(),
             )
         }
     };
     Ok(json!({
         "watches": totals.watches,
+        "childWatches": all - totals.watches,
         "connections": totals.connections,
         "paths": totals.paths,
         "most": most,
@@ -95,29 +105,35 @@ pub(super) fn watches(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
 }
 
 fn count_watches(shared: &Shared) -> Option<Vec<Watched>> {
-    let mut counts: HashMap<Arc<str>, usize> = HashMap::new();
-    let mut cursor = WatchCursor::default();
+    let mut counts: HashMap<Arc<str>, [usize; 2]> = HashMap::new();
+    let mut cursors = [WatchCursor::default(), WatchCursor::default()];
     let mut page = Vec::with_capacity(WATCHES_PER_LOCK);
     let mut has_more = true;
     while has_more {
         if shared.is_stopping() {
             return None;
         }
+        // Both walks examine the same entries, so they end together.
         let watches = shared.watches.0.lock();
-        has_more = watches.walk(&mut cursor, WATCHES_PER_LOCK, |_, path| page.push(path.clone()));
+        has_more = watches.walk(&mut cursors[0], WATCHES_PER_LOCK, |_, path| {
+            page.push((path.clone(), 0))
+        });
+        watches.walk_children(&mut cursors[1], WATCHES_PER_LOCK, |_, path| {
+            page.push((path.clone(), 1))
+        });
         drop(watches);
-        for path in page.drain(..) {
+        for (path, kind) in page.drain(..) {
             if counts.len() < PATHS_MAX || counts.contains_key(&path) {
-                *counts.entry(path).or_default() += 1;
+                counts.entry(path).or_default()[kind] += 1;
             }
         }
     }
     let mut watched: Vec<Watched> = counts
         .into_iter()
-        .map(|(path, clients)| Watched { path, clients })
+        .map(|(path, [data, children])| Watched { path, data, children })
         .collect();
-    watched
-        .sort_unstable_by(|one, other| (Reverse(one.clients), &one.path).cmp(&(Reverse(other.clients), &other.path)));
+    let rank = |watched: &Watched| Reverse(watched.data + watched.children);
+    watched.sort_unstable_by(|one, other| (rank(one), &one.path).cmp(&(rank(other), &other.path)));
     watched.truncate(FOUND_MAX);
     Some(watched)
 }

@@ -25,6 +25,7 @@ const FILES: &[(&str, &str, &str)] = &[
     file!("style.css", STYLE),
     file!("icon.svg", DRAWING),
     file!("main.js", SCRIPT),
+    file!("activity.js", SCRIPT),
     file!("branch.js", SCRIPT),
     file!("chart.js", SCRIPT),
     file!("clients.js", SCRIPT),

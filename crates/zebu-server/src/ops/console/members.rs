@@ -30,14 +30,15 @@ const INTERVAL_MS: u64 = 900;
 const STALE_MS: u64 = 10_000;
 /// Time limit for each member's reply.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(700);
-/// Maximum reply length. A normal reply to `srvr` is about 200 bytes.
-const ANSWER_BYTES_MAX: u64 = 4096;
+/// Maximum reply length. A normal reply to `srvr` is about 200 bytes, a list of the busiest paths up to 100 kB.
+const ANSWER_BYTES_MAX: u64 = 256 << 10;
 /// Maximum number of members to query.
 const ASKED_MAX: usize = 64;
 /// Strings received from other servers are truncated to this many characters for display.
 const SHOWN_CHARS: usize = 40;
 /// The same limit for the text of a condition.
 const CONDITION_CHARS: usize = 200;
+const NO_PORT: &str = "its client port is not known";
 
 /// The other members' replies.
 #[derive(Default)]
@@ -66,6 +67,10 @@ struct Seen {
 }
 
 impl Members {
+    fn is_java(&self, sid: Sid) -> bool {
+        matches!(self.0.lock().known.get(&sid), Some(Ok(Seen { version: Some(version), .. })) if version.starts_with("Java"))
+    }
+
     /// Returns the member that claims to be the leader.
     pub(super) fn leader(&self) -> Option<Sid> {
         let state = self.0.lock();
@@ -78,13 +83,7 @@ impl Members {
 /// Returns the ensemble members to show in the console. Queries the other members again if their cached status is
 /// stale.
 pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Option<Sid>, zxid: Zxid) -> Vec<Value> {
-    let config = shared.ensemble.membership.read().config.clone();
-    let own_port = shared
-        .clients
-        .addresses
-        .get()
-        .and_then(|[plain, _]| *plain)
-        .map(|address| address.port());
+    let places = places(shared);
     let own = shared.config.server_id;
     let describe_own = |address: Option<String>| {
         json!({
@@ -98,10 +97,50 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
             "version": product(&java_text::version()),
         })
     };
-    if config.members.is_empty() {
-        let address = own_port.map(|port| format!("port {port}"));
+    if places.is_empty() {
+        let address = own_port(shared).map(|port| format!("port {port}"));
         return vec![describe_own(address)];
     }
+    ask_again(shared, console, &places);
+    let state = console.members.0.lock();
+    let describe = |(sid, place): (&Sid, &Option<HostPort>)| {
+        let address = place.as_ref().map(ToString::to_string);
+        if Some(*sid) == own {
+            return describe_own(address);
+        }
+        let known = match place {
+            Some(_) => state.known.get(sid).cloned().unwrap_or_else(|| Err(String::new())),
+            None => Err(NO_PORT.to_owned()),
+        };
+        describe_other(*sid, address.as_deref(), known, leader)
+    };
+    let mut members: Vec<Value> = places.iter().map(describe).collect();
+    advance_leader(&mut members);
+    members
+}
+
+/// Gives the leader the highest zxid of any member. Members are asked at different moments, and what one of them has
+/// applied, its leader has committed.
+fn advance_leader(members: &mut [Value]) {
+    let zxid = |member: &Value| u64::from_str_radix(member["zxid"].as_str()?.strip_prefix("0x")?, 16).ok();
+    let newest = members.iter().filter_map(zxid).max();
+    if let Some(leader) = members.iter_mut().find(|member| member["role"] == "leader")
+        && let Some((known, newest)) = zxid(leader).zip(newest)
+    {
+        // Nothing is known about the leader in a later epoch until it has been asked again.
+        leader["zxid"] = (known >> 32 == newest >> 32).then(|| format!("{newest:#x}")).into();
+    }
+}
+
+fn own_port(shared: &Shared) -> Option<u16> {
+    let [plain, _] = shared.clients.addresses.get()?;
+    plain.map(|address| address.port())
+}
+
+/// Returns the members with their client addresses, as far as those are known.
+fn places(shared: &Shared) -> BTreeMap<Sid, Option<HostPort>> {
+    let config = shared.ensemble.membership.read().config.clone();
+    let (own, own_port) = (shared.config.server_id, own_port(shared));
     let host = |member: &Member| member.addresses.first().map(|address| address.host.clone());
     // Members on one host have different ports. A guess would show the state of one of them for all.
     let guess = |sid: Sid, member: &Member| {
@@ -112,25 +151,39 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
             .count();
         own_port.filter(|_| Some(sid) == own || on_host == 1)
     };
-    let places: BTreeMap<Sid, Option<HostPort>> = config
+    config
         .members
         .iter()
         .map(|(sid, member)| (*sid, client_place(member, guess(*sid, member))))
-        .collect();
-    ask_again(shared, console, &places);
-    let state = console.members.0.lock();
-    let describe = |(sid, place): (&Sid, &Option<HostPort>)| {
-        let address = place.as_ref().map(ToString::to_string);
-        if Some(*sid) == own {
-            return describe_own(address);
-        }
-        let known = match place {
-            Some(_) => state.known.get(sid).cloned().unwrap_or_else(|| Err(String::new())),
-            None => Err("its client port is not known".to_owned()),
-        };
-        describe_other(*sid, address.as_deref(), known, leader)
-    };
-    places.iter().map(describe).collect()
+        .collect()
+}
+
+/// Sends a request of `zebu top` or `zebu who` to the other members, as a stranger without a login. Returns one object
+/// for each, with its `id`, and with its answer or an `error`.
+pub(super) async fn ask_others(shared: &Arc<Shared>, console: &Console, mut request: Value) -> Vec<Value> {
+    const UNABLE: &str = "it does not answer this request; it runs Java ZooKeeper or an older zebu, or requires TLS";
+    let _turn = console.questions.acquire().await;
+    request["isForwarded"] = true.into();
+    let mut asking = JoinSet::new();
+    let others = places(shared)
+        .into_iter()
+        .filter(|(sid, _)| Some(*sid) != shared.config.server_id);
+    for (sid, place) in others.take(ASKED_MAX) {
+        let (shared, line, is_java) = (shared.clone(), format!("zebu{request}\n"), console.members.is_java(sid));
+        asking.spawn(async move {
+            let text = match place {
+                None => Err(NO_PORT.to_owned()),
+                // Java would log a warning for each request.
+                Some(_) if is_java => Err(UNABLE.to_owned()),
+                Some(place) => ask(&shared, place, &line).await,
+            };
+            let answer = text.and_then(|text| serde_json::from_str(&text).map_err(|_| UNABLE.to_owned()));
+            let mut answer = answer.map_or_else(|error| json!({ "error": error }), Value::Object);
+            answer["id"] = sid.0.into();
+            answer
+        });
+    }
+    asking.join_all().await
 }
 
 /// Describes another ensemble member for the console, based on the state that the member last reported. That state may
@@ -192,7 +245,7 @@ fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid
     for (sid, place) in others.take(ASKED_MAX) {
         let Some(place) = place.clone() else { continue };
         let (sid, shared) = (*sid, shared.clone());
-        asking.spawn(async move { (sid, ask(&shared, place).await) });
+        asking.spawn(async move { (sid, ask(&shared, place, "srvr").await.and_then(|answer| parse(&answer))) });
     }
     let console = console.clone();
     tokio::spawn(async move {
@@ -205,7 +258,7 @@ fn ask_again(shared: &Arc<Shared>, console: &Arc<Console>, places: &BTreeMap<Sid
     });
 }
 
-async fn ask(shared: &Shared, place: HostPort) -> Known {
+async fn ask(shared: &Shared, place: HostPort, question: &str) -> Result<String, String> {
     let answer = timeout(REPLY_TIMEOUT, async {
         let found = shared
             .ensemble
@@ -214,7 +267,7 @@ async fn ask(shared: &Shared, place: HostPort) -> Known {
             .await;
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for (_, addresses) in found {
-            match send(&addresses?).await {
+            match send(&addresses?, question).await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => last = error,
             }
@@ -222,16 +275,16 @@ async fn ask(shared: &Shared, place: HostPort) -> Known {
         Err(last)
     });
     match answer.await {
-        Ok(Ok(answer)) => parse(&answer),
+        Ok(Ok(answer)) => Ok(answer),
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => Err("not running".to_owned()),
         Ok(Err(error)) => Err(clean(&error.to_string())),
         Err(_late) => Err("no answer in time".to_owned()),
     }
 }
 
-async fn send(addresses: &[std::net::SocketAddr]) -> io::Result<String> {
+async fn send(addresses: &[std::net::SocketAddr], question: &str) -> io::Result<String> {
     let mut socket = TcpStream::connect(addresses).await?;
-    socket.write_all(b"srvr").await?;
+    socket.write_all(question.as_bytes()).await?;
     let mut answer = Vec::new();
     let read = socket.take(ANSWER_BYTES_MAX).read_to_end(&mut answer).await;
     // Java ZooKeeper may reset the connection after replying, so ignore errors once a reply has arrived.
@@ -314,6 +367,22 @@ mod tests {
             "srvr is not executed because it is not in the whitelist.\n",
         ] {
             assert!(parse(nonsense).is_err(), "{nonsense}");
+        }
+    }
+
+    #[test]
+    fn follower_is_never_shown_ahead_of_its_leader() {
+        for (follower, shown) in [
+            ("0x100000008", json!("0x100000009")),
+            ("0x100000010", json!("0x100000010")),
+            ("0x200000001", Value::Null),
+        ] {
+            let mut members = [
+                json!({ "role": "leader", "zxid": "0x100000009" }),
+                json!({ "role": "follower", "zxid": follower }),
+            ];
+            advance_leader(&mut members);
+            assert_eq!([&members[0]["zxid"], &members[1]["zxid"]], [&shown, &json!(follower)]);
         }
     }
 

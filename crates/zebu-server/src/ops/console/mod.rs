@@ -9,6 +9,7 @@
 //! | `node`, `children` | one node; a page of its children | [`nodes`] |
 //! | `largest`, `watches` | cached results of slow scans of the tree and the watches | [`largest`], [`clients`] |
 //! | `clients` | connections | [`clients`] |
+//! | `activity`, `session` | of all members: the busiest paths and clients; the connection of a session | [`everywhere`], [`traffic`] |
 //! | `user` | whether the caller's password is accepted | [`caller`] |
 //!
 //! Documents with paths or data need a [`Caller`], which exists only for visitors that [`crate::state::gate`] admits.
@@ -27,6 +28,7 @@ use crate::state::shared::Shared;
 mod caller;
 mod changes;
 mod clients;
+mod everywhere;
 mod files;
 mod history;
 mod kept;
@@ -38,6 +40,7 @@ mod refusal;
 mod status;
 #[cfg(test)]
 mod tests;
+pub(crate) mod traffic;
 
 use self::caller::Caller;
 use self::kept::Kept;
@@ -46,6 +49,8 @@ use self::refusal::Refusal;
 
 /// Maximum number of JSON documents built concurrently.
 const TURNS: usize = 2;
+/// Maximum number of documents for which the other members are asked concurrently.
+const QUESTIONS: usize = 4;
 
 /// State that the console keeps between requests.
 pub(crate) struct Console {
@@ -54,6 +59,8 @@ pub(crate) struct Console {
     largest: Kept<Vec<largest::Large>>,
     watched: Kept<Vec<clients::Watched>>,
     turns: Arc<Semaphore>,
+    /// Limits the connections that visitors make this server open to other members.
+    questions: Semaphore,
     /// Handle to the threads that serve clients. Set once those threads have started.
     entrance: OnceLock<Entrance>,
 }
@@ -66,6 +73,7 @@ impl Default for Console {
             largest: Kept::default(),
             watched: Kept::default(),
             turns: Arc::new(Semaphore::new(TURNS)),
+            questions: Semaphore::new(QUESTIONS),
             entrance: OnceLock::new(),
         }
     }
@@ -135,6 +143,8 @@ async fn read_or_change(shared: &Arc<Shared>, console: &Arc<Console>, document: 
         "children" => nodes::children(shared, console, caller().await?, &request).await,
         "largest" => largest::largest(shared, console, &caller().await?),
         "clients" => clients::clients(shared, console, &request).await,
+        "activity" => everywhere::activity(shared, console, caller().await).await,
+        "session" => everywhere::session(shared, console, &request).await,
         "watches" => clients::watches(shared, console, &caller().await?),
         _ => Err(Refusal::new(
             StatusCode::NOT_FOUND,

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use serde_json::Value;
 use zebu_config::ConsoleNodes;
 use zebu_http::{Body, Content, HeaderMap};
+use zebu_testkit::client::{Op, Session};
 
 use super::*;
 use crate::{Config, Server};
@@ -301,6 +302,93 @@ fn clients_and_watches_are_listed() {
         (&1.into(), &Value::Null)
     );
     assert_eq!(trial.read_prepared("watches", "most"), Value::Array(Vec::new()));
+}
+
+fn paths(report: &Value) -> Vec<&str> {
+    report["paths"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|row| row["path"].as_str().unwrap())
+        .collect()
+}
+
+#[test]
+fn busiest_paths_follow_acls_and_fold_siblings() {
+    let trial = Trial::start();
+    trial.create("/own&access=own", "");
+    trial.create("/wide", "");
+    let mut client = Session::new(trial.server.client_address(), 30_000);
+    let wide = (0..40).map(|number| format!("/wide/{number}"));
+    for path in wide.chain(["/own/secret", "/gone/secret", "/\x1bsecret"].map(str::to_owned)) {
+        client.ask(&Op::Get(path));
+    }
+    let [open, own] = [NOBODY, ALICE].map(|from| trial.read(from, "activity").1["servers"][0].clone());
+    assert_eq!(paths(&open)[0], "/wide/*");
+    assert!(paths(&open).contains(&"/gone/*") && paths(&own).contains(&"/own/secret"));
+    assert!(
+        !paths(&open)
+            .iter()
+            .any(|path| path.contains("own") || path.contains("secret")),
+        "{open}"
+    );
+}
+
+#[test]
+fn busiest_paths_follow_console_nodes_on_both_ports() {
+    for (nodes, here, elsewhere) in [
+        (ConsoleNodes::All, true, true),
+        (ConsoleNodes::Local, true, false),
+        (ConsoleNodes::Off, false, false),
+    ] {
+        let trial = Trial::with_nodes(Some(nodes));
+        Session::new(trial.server.client_address(), 30_000).create("/a", b"");
+        let asked = |address, request| {
+            traffic::answer_activity(&trial.server.shared, &[], SocketAddr::from((address, 1)), &request)
+        };
+        for (report, has_paths) in [
+            (trial.read(NOBODY, "activity").1["servers"][0].clone(), here),
+            (asked(HERE, json!({})), here),
+            (asked(ELSEWHERE, json!({})), elsewhere),
+            (asked(HERE, json!({ "isForwarded": true })), elsewhere),
+        ] {
+            assert_eq!(paths(&report), ["/a"][..usize::from(has_paths)], "{nodes:?}");
+            assert_eq!(report["notes"].to_string().contains("console.nodes"), !has_paths);
+            assert!(report["clients"][0]["writes"].as_f64() > Some(0.0));
+        }
+    }
+}
+
+#[test]
+fn client_port_keeps_its_rules_for_logins_and_lists_of_clients() {
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("zoo.cfg");
+    let lines = "clientPort=1\ndataDir=data\n4lw.commands.whitelist=srvr\nenforce.auth.enabled=true\nenforce.auth.schemes=digest";
+    std::fs::write(&file, lines).unwrap();
+    let Config {
+        auth,
+        four_letter_words,
+        ..
+    } = Config::load(Some(&file), &zebu_config::SystemProperties::default())
+        .unwrap()
+        .0;
+    let server = Server::start(Config {
+        auth,
+        four_letter_words,
+        ..Config::for_test(dir.path())
+    })
+    .unwrap();
+    let mut client = Session::new(server.client_address(), 30_000);
+    client.ask(&Op::auth("digest", "alice:secret"));
+    client.create("/a", b"");
+    let [here, elsewhere] = [HERE, ELSEWHERE].map(|address| SocketAddr::from((address, 1)));
+    let report = traffic::answer_activity(&server.shared, &[], elsewhere, &json!({}));
+    assert_eq!([&report["paths"], &report["clients"]], [&json!([]); 2]);
+    let ask =
+        |peer, session: Value| traffic::answer_connections(&server.shared, peer, &json!({ "sessions": [session] }));
+    let session = json!(format!("{:#x}", client.id()));
+    assert_eq!(ask(here, session.clone()).unwrap()["clients"][0]["session"], session);
+    assert!(ask(elsewhere, session).is_err() && ask(here, json!(7)).is_err());
 }
 
 #[test]

@@ -10,9 +10,11 @@ use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 
+mod busiest;
 mod clients_ahead;
 mod connection;
 pub(crate) mod fine;
+mod heaviest;
 mod learners;
 mod namespaces;
 mod quotas;
@@ -20,8 +22,10 @@ mod recent;
 mod replies;
 mod values;
 
+pub(crate) use self::busiest::{Busiest, Recent};
 pub(crate) use self::clients_ahead::ClientsAhead;
 pub(crate) use self::connection::ConnStats;
+pub(crate) use self::heaviest::Load;
 pub(crate) use self::learners::{LearnerQueue, LearnerQueues};
 pub(crate) use self::namespaces::{Collected, Namespaces};
 pub(crate) use self::quotas::QuotaRefusals;
@@ -64,6 +68,7 @@ pub(crate) struct ServerStats {
     /// Read and write sizes by top-level node.
     pub(crate) reads: Namespaces,
     pub(crate) writes: Namespaces,
+    pub(crate) busiest: Busiest,
     /// Counts of writes rejected by hard quotas. The tree updates them through a callback in its settings.
     pub(crate) quota_refusals: Arc<QuotaRefusals>,
     /// Number of errors that stopped the server.

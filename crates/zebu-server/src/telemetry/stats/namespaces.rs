@@ -200,7 +200,7 @@ impl<'a> Collected<'a> {
 }
 
 /// Reads a length-prefixed string or buffer from the start of `bytes`. Returns its contents and the remaining bytes.
-fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+pub(super) fn split_text(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (len, rest) = bytes.split_first_chunk()?;
     rest.split_at_checked(usize::try_from(i32::from_be_bytes(*len)).ok()?)
 }

@@ -17,7 +17,7 @@ const CLIENTS = [
   { title: "Ephemeral nodes", class: "count wide" },
   { title: "Timeout", class: "count wide" },
 ];
-const WATCHED = [{ title: "Path", class: "path" }, { title: "Clients", class: "count" }];
+const WATCHED = [{ title: "Path", class: "path" }, { title: "On data", class: "count" }, { title: "On children", class: "count" }];
 
 export class Clients {
   constructor() {
@@ -79,14 +79,15 @@ export class Clients {
     ]);
   }
 
-  fillWatches({ watches, connections, paths, most }) {
-    setText(this.watchNote, watches === 0
+  fillWatches({ watches, childWatches, most }) {
+    setText(this.watchNote, watches + childWatches === 0
       ? "No client of this server watches anything."
-      : `${counted(watches, "watch", "watches")} of ${counted(connections, "client", "clients")} on ${counted(paths, "path", "paths")}.`);
+      : `${counted(watches, "watch", "watches")} on data and ${number(childWatches)} on children.`);
     setAttribute(this.watched.whole, "hidden", !most?.length);
     updateRows(this.watched.body, WATCHED, most ?? [], (item) => [
       { key: item.path, make: () => [pathLink(item.path)] },
       number(item.clients),
+      number(item.childClients),
     ]);
   }
 }

@@ -24,6 +24,7 @@ export function figure(value) {
   if (value === null || value === undefined) return "–";
   if (value === 0) return "0";
   if (value >= 100) return number(Math.round(value));
+  if (value < 0.1) return value.toFixed(3);
   return value >= 10 ? value.toFixed(1) : value.toFixed(2);
 }
 

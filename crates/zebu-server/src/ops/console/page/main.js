@@ -1,5 +1,6 @@
 // Starts the page, asks the server every second, and switches between the pages.
 
+import { Activity } from "./activity.js";
 import { GAP_MS, WINDOW_MS } from "./chart.js";
 import { Clients } from "./clients.js";
 import { askForLogin } from "./dialogs.js";
@@ -11,14 +12,14 @@ import { Overview, summary } from "./overview.js";
 import { currentUser, logOut, read } from "./server.js";
 
 const EVERY_MS = 1000;
-const TITLES = { overview: "Overview", nodes: "Nodes", clients: "Clients" };
+const TITLES = { overview: "Overview", nodes: "Nodes", clients: "Clients", activity: "Activity" };
 
 const content = document.getElementById("content");
 const notice = document.getElementById("notice");
 const spoken = document.getElementById("spoken");
 const account = document.getElementById("account");
 const here = document.getElementById("here");
-const pages = { overview: new Overview(), nodes: new Nodes(), clients: new Clients() };
+const pages = { overview: new Overview(), nodes: new Nodes(), clients: new Clients(), activity: new Activity() };
 const history = [];
 let page = null;
 let status = null;

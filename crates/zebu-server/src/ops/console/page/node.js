@@ -2,13 +2,14 @@
 
 import { askForDelete, askForNode } from "./dialogs.js";
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { bytes, counted, decodeText, hexDump, moment, number, visible, visibleData } from "./format.js";
+import { bytes, counted, decodeText, duration, hexDump, moment, number, visible, visibleData } from "./format.js";
 import { nodeAddress, parentPath } from "./links.js";
 import { change, currentUser, read } from "./server.js";
 
 const FIRST_BYTES = 64 * 1024;
 /** Longer text makes browsers slow. The rest is available to clients. */
 const SHOWN_BYTES_MAX = 1024 * 1024;
+const OWNER_EVERY_MS = 3000;
 const NESTED_MAX = 100;
 const ACL = [{ title: "Who" }, { title: "May" }];
 /** The title of each row, the value for people, and the fields of the Stat by their names in ZooKeeper. */
@@ -44,6 +45,10 @@ export class NodeView {
     this.stat = Object.fromEntries(Object.keys(STAT).map((key) => [key, [element("span"), element("small")]]));
     const stat = Object.entries(STAT).map(([key, [title]]) =>
       element("div", {}, element("dt", {}, title), element("dd", {}, this.stat[key][0], " ", this.stat[key][1])));
+    this.owner = element("dd", { class: "owner" });
+    stat.push(element("div", { hidden: true }, element("dt", {}, "Owner"), this.owner));
+    /** The session whose client was last looked for, and when. */
+    this.sought = { session: null, time: 0 };
     this.body = element("div", { class: "parts" },
       element("section", {}, element("div", { class: "bar" }, element("h2", {}, "Data"), this.size, this.forms), this.dataBox),
       element("section", {}, element("div", { class: "bar" }, element("h2", {}, "Access"), this.aversion), this.acl.whole),
@@ -88,6 +93,7 @@ export class NodeView {
 
   /** Reads the node again after something has changed on the server. Does not disturb somebody who edits. */
   async update(zxid) {
+    this.findOwner();
     if (zxid === this.zxid || this.editor || this.path === null) return;
     this.zxid = zxid;
     await this.load();
@@ -109,6 +115,19 @@ export class NodeView {
     }
     this.fillActions();
     if (!isSame && !this.editor) this.fillData();
+    this.findOwner();
+  }
+
+  /** Names the client of an ephemeral node. A client can move to another server while the tree stays the same. */
+  async findOwner() {
+    const session = this.node?.stat.session ?? null;
+    setAttribute(this.owner.parentElement, "hidden", session === null);
+    if (session !== this.sought.session) setText(this.owner, "…");
+    else if (Date.now() - this.sought.time < OWNER_EVERY_MS) return;
+    this.sought = { session, time: Date.now() };
+    if (session === null) return;
+    const text = await read("session", { id: session }).then(owner, (error) => error.message);
+    if (session === this.sought.session) setText(this.owner, visible(text));
   }
 
   fillActions() {
@@ -251,6 +270,18 @@ function crumbs(path) {
     const before = at === 0 ? element("a", { href: nodeAddress("/"), "aria-label": "root" }, "/") : "/";
     return at === names.length - 1 ? [before, element("b", {}, visible(name))] : [before, element("a", { href: nodeAddress(here) }, visible(name))];
   });
+}
+
+function owner({ servers }) {
+  const found = servers.flatMap(({ id, clients }) => (clients ?? []).map((client) => ({ ...client, id })));
+  // A server may still have the connection that the client has given up.
+  const [client] = found.sort((one, other) => one.connectedMs - other.connectedMs);
+  if (client) {
+    const server = client.id === null ? "this server" : `server ${client.id}`;
+    return `${client.address}, connected to ${server} for ${duration(client.connectedMs)}`;
+  }
+  const silent = servers.filter(({ error }) => error).map(({ id, error }) => `server ${id}: ${error}`);
+  return silent.length > 0 ? `not found (${silent.join("; ")})` : "not connected; its session ends unless it comes back";
 }
 
 function lifetime(stat) {

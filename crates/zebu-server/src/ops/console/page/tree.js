@@ -225,11 +225,19 @@ export class Tree {
 function contents(node) {
   const twist = element("span", { class: "twist", "aria-hidden": "true" });
   if (node.name === undefined) return [twist, element("span", { class: "name" }, "…")];
+  const name = visible(node.name);
   const details = [];
   if (node.kind) details.push(node.kind);
   if (node.own?.error) details.push(node.own.error.status === 403 ? "not readable" : "no answer");
   else if (node.isHidden) details.push("not readable");
   else if (node.children > 0) details.push(number(node.children));
   else if (node.bytes > 0) details.push(bytes(node.bytes));
-  return [twist, element("span", { class: "name" }, visible(node.name)), " ", element("span", { class: "detail" }, details.join(" · "))];
+  return [twist, element("span", { class: "name", title: name }, parts(name)), " ", element("span", { class: "detail" }, details.join(" · "))];
+}
+
+/** Sequential names differ in their last ten digits, so a name that does not fit is shortened before those. */
+function parts(name) {
+  const at = name.search(/\d{10}$/);
+  if (at < 0) return [element("span", {}, name)];
+  return [element("span", {}, name.slice(0, at)), element("span", { class: "sequence" }, name.slice(at))];
 }

@@ -1,0 +1,50 @@
+//! Documents about the whole ensemble. Each is a list of the answers of this server and of the other members.
+
+use std::sync::Arc;
+
+use serde_json::{Value, json};
+use zebu_http::Request;
+
+use super::caller::Caller;
+use super::{Answer, Console, Refusal, aside, members, traffic};
+use crate::state::shared::Shared;
+
+/// Handles the `activity` request: the busiest paths and clients. A visitor who may not see nodes gets only clients.
+pub(super) async fn activity(shared: &Arc<Shared>, console: &Console, caller: Result<Caller, Refusal>) -> Answer {
+    let mut others = members::ask_others(shared, console, json!({ "command": "activity" })).await;
+    if caller.is_err() {
+        others.iter_mut().for_each(|other| other["paths"] = json!([]));
+    }
+    let own = aside(shared, console, move |shared| {
+        let reader = caller
+            .as_ref()
+            .map(|caller| &caller.ids[..])
+            .map_err(|refusal| refusal.text.to_string());
+        Ok(traffic::activity(shared, reader, true))
+    });
+    Ok(document(shared, own.await?, others))
+}
+
+/// Handles the `session` request: the connection of the session with the given `id`.
+pub(super) async fn session(shared: &Arc<Shared>, console: &Console, request: &Request) -> Answer {
+    let id = request.parameter("id").and_then(traffic::session_id);
+    let id = id.ok_or_else(|| Refusal::bad_parameter("This is not the id of a session."))?;
+    let question = json!({ "command": "connections", "sessions": [id.to_string()] });
+    let others = members::ask_others(shared, console, question).await;
+    let own = aside(shared, console, move |shared| {
+        Ok(traffic::connections_of(shared, &[id].into()))
+    });
+    Ok(document(shared, own.await?, others))
+}
+
+fn document(shared: &Shared, mut own: Value, mut servers: Vec<Value>) -> Value {
+    let config = &shared.config;
+    own["id"] = config
+        .server_id
+        .filter(|_| config.is_distributed())
+        .map(|sid| sid.0)
+        .into();
+    servers.push(own);
+    servers.sort_by_key(|server| server["id"].as_i64());
+    json!({ "servers": servers })
+}

@@ -1,0 +1,165 @@
+//! Who does what on this server: the busiest paths and clients, and the connections of sessions.
+//!
+//! The console asks on the admin port. `zebu top`, `zebu who` and the consoles of other members ask on the client port.
+//! Paths are node data, so [`gate`] and the ACLs decide about them on both ports.
+
+use std::cmp::Reverse;
+use std::collections::{HashMap, HashSet};
+use std::net::SocketAddr;
+
+use serde_json::{Value, json};
+use zebu_proto::{Id, Perms, SessionId, path};
+use zebu_tree::Tree;
+
+use super::{clients, nodes};
+use crate::ops::words::connections;
+use crate::state::gate;
+use crate::state::shared::Shared;
+use crate::telemetry::stats::{Load, Recent};
+
+/// Maximum number of paths, and of clients, in a report.
+const ROWS_MAX: usize = 100;
+/// Number of children of one node that get their own rows. The others share the row `PARENT/*`.
+const SIBLINGS_MAX: usize = 10;
+const CLIENTS_HIDDEN: &str = "Other machines see clients only if 4lw.commands.whitelist has stat or cons.";
+
+/// Answers the request `activity` on the client port.
+pub(crate) fn answer_activity(shared: &Shared, ids: &[Id], peer: SocketAddr, request: &Value) -> Value {
+    let is_here = is_here(peer, request);
+    let ids = if is_forwarded(request) { &[] } else { ids };
+    let admitted = gate::admit_to_statistics(&shared.config, is_here, ids);
+    let reader = admitted.map(|()| ids).map_err(|closed| closed.to_string());
+    activity(shared, reader, shows_clients(shared, is_here))
+}
+
+/// Answers the request `connections` on the client port. Its field `sessions` lists ids such as `0x1f`.
+pub(crate) fn answer_connections(shared: &Shared, peer: SocketAddr, request: &Value) -> Result<Value, String> {
+    if !shows_clients(shared, is_here(peer, request)) {
+        return Err(CLIENTS_HIDDEN.to_owned());
+    }
+    let sessions = request["sessions"].as_array();
+    let sessions = sessions.and_then(|list| list.iter().map(|id| session_id(id.as_str()?)).collect());
+    Ok(connections_of(
+        shared,
+        &sessions.ok_or("sessions must be a list of ids such as 0x1f")?,
+    ))
+}
+
+/// Returns whether another member asks for a visitor of its console. The visitor gets nothing from that member's address.
+fn is_forwarded(request: &Value) -> bool {
+    request["isForwarded"] == true
+}
+
+fn is_here(peer: SocketAddr, request: &Value) -> bool {
+    peer.ip().to_canonical().is_loopback() && !is_forwarded(request)
+}
+
+fn shows_clients(shared: &Shared, is_here: bool) -> bool {
+    let words = &shared.config.four_letter_words;
+    is_here || words.allows("stat") || words.allows("cons")
+}
+
+pub(super) fn session_id(text: &str) -> Option<SessionId> {
+    Some(SessionId(
+        u64::from_str_radix(text.strip_prefix("0x")?, 16).ok()?.cast_signed(),
+    ))
+}
+
+/// Describes this server's connections that belong to one of `sessions`.
+pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> Value {
+    let mut found = Vec::new();
+    connections::for_each(shared, |conn| {
+        if conn.closing().is_none()
+            && conn
+                .session_handle()
+                .is_some_and(|session| sessions.contains(&session.id()))
+        {
+            found.push(clients::describe(shared, conn));
+        }
+    });
+    json!({ "clients": found })
+}
+
+/// Reports requests per second. `reader` has the identities for ACLs, or the reason why no paths are shown.
+pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_clients: bool) -> Value {
+    let recent = shared.stats.busiest.recent(shared.clock.mono());
+    #[allow(clippy::cast_precision_loss, reason = "rates for people")]
+    let with_rates = |mut row: Value, load: Load| {
+        let rate = |count: u64| (count as f64 * 1e5 / recent.window_ms as f64).round() / 100.0;
+        row["requests"] = rate(load.total()).into();
+        row["reads"] = rate(load.reads).into();
+        row["writes"] = rate(load.writes).into();
+        row
+    };
+    let mut notes = Vec::from_iter((!shows_clients).then(|| CLIENTS_HIDDEN.to_owned()));
+    let paths = reader
+        .and_then(|ids| visible_paths(shared, &recent, ids))
+        .unwrap_or_else(|why| {
+            notes.push(why);
+            Vec::new()
+        });
+    let paths = paths
+        .into_iter()
+        .take(ROWS_MAX)
+        .map(|(path, load)| with_rates(json!({ "path": path }), load));
+    let senders = ranked(recent.senders.clone()).into_iter().filter(|_| shows_clients);
+    let clients = senders.take(ROWS_MAX).map(|((session, peer), load)| {
+        with_rates(
+            json!({ "address": clients::address(peer), "session": session.to_string() }),
+            load,
+        )
+    });
+    let report = json!({ "paths": Vec::from_iter(paths), "clients": Vec::from_iter(clients), "notes": notes });
+    with_rates(report, recent.total)
+}
+
+/// Returns the rows for a reader with these identities, busiest first. No request is in two rows.
+fn visible_paths(shared: &Shared, recent: &Recent, ids: &[Id]) -> Result<Vec<(String, Load)>, String> {
+    let mut rows = Vec::new();
+    let mut rests = recent.parents.clone();
+    let mut siblings = HashMap::<&str, usize>::new();
+    let valid = recent.paths.iter().filter(|(path, _)| path::is_valid(path));
+    for (path, load) in ranked(valid.map(|(path, load)| (path, *load))) {
+        let parent = path.rsplit_once('/').map_or("", |(parent, _)| parent);
+        let count = siblings.entry(parent).or_default();
+        *count += 1;
+        if *count > SIBLINGS_MAX {
+            continue;
+        }
+        if let Some(rest) = rests.get_mut(parent) {
+            rest.reads = rest.reads.saturating_sub(load.reads);
+            rest.writes = rest.writes.saturating_sub(load.writes);
+        }
+        rows.push((path.clone(), load));
+    }
+    let rests = rests.into_iter().map(|(parent, rest)| (parent + "/*", rest));
+    rows.extend(rests.filter(|(path, rest)| rest.total() > 0 && path::is_valid(path)));
+    let mut visible = HashMap::<String, Load>::new();
+    for (path, load) in rows {
+        // The lock is taken for each path, so that writers do not wait for the whole list.
+        let replica = nodes::serving(shared).map_err(|refusal| refusal.text.to_string())?;
+        if let Some(shown) = shown_as(replica.tree(), path, ids) {
+            *visible.entry(shown).or_default() += load;
+        }
+    }
+    Ok(ranked(visible))
+}
+
+/// Returns `None` if the node or an ancestor may not be read. Hides the names below a missing node, because its ACL may
+/// have protected them a moment ago.
+fn shown_as(tree: &Tree, path: String, ids: &[Id]) -> Option<String> {
+    for end in path.match_indices('/').map(|(at, _)| at).chain([path.len()]) {
+        match tree.node(&path[..end]) {
+            Some(node) if !node.permits(Perms::READ, ids) => return None,
+            None if end < path.len() => return Some(format!("{}/*", &path[..end])),
+            _ => {}
+        }
+    }
+    Some(path)
+}
+
+fn ranked<K: Ord>(loads: impl IntoIterator<Item = (K, Load)>) -> Vec<(K, Load)> {
+    let mut rows = Vec::from_iter(loads);
+    rows.sort_unstable_by(|one, other| (Reverse(one.1.total()), &one.0).cmp(&(Reverse(other.1.total()), &other.0)));
+    rows
+}
