@@ -15,7 +15,7 @@ use crate::connection::outbox::Queue;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::gate;
-use crate::state::shared::Shared;
+use crate::state::shared::{ServerRole, Shared};
 
 mod authentication;
 mod tally;
@@ -141,6 +141,10 @@ impl Requests {
             return (0, Flow::Wait);
         }
         self.waits_for_room = None;
+        // A server without a leader answers nothing. The node thread wakes or closes the connection.
+        if shared.role() == ServerRole::Looking {
+            return (0, Flow::Wait);
+        }
         let now_ns = shared.clock.ns();
         let now = Millis(now_ns / 1_000_000);
         let throttled_since = self.throttled_since;
@@ -340,11 +344,12 @@ impl Turn<'_> {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
-        // Close the connection without replying if the server has no leader. Also close it if it is marked for closing,
-        // as all connections from before the last election are. Those connections have lost their watches, so they must
-        // not be used even after a new leader is elected.
-        if !held.replica.is_serving() || self.conn.closing() == Some(Close::Now) {
+        // A connection that was closed during an election has lost its watches, and must not be used afterwards.
+        if self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
+        }
+        if !held.replica.is_serving() {
+            return (0, Flow::Wait);
         }
         // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
         if !held.replica.has_lease(self.handle.timeout_ms(), self.now) {
