@@ -1,0 +1,232 @@
+# promtool test rules alerts.test.yml
+# In each test all is well for 20 minutes, and then the fault begins. The alert must wait for its time, and then fire.
+rule_files: [alerts.yml]
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'up{job="zebu", instance="a"}', values: '1x19 0x40' }
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x19 stale' }
+      - { series: 'up{job="other"}', values: '0x60' }
+    alert_rule_test:
+      - { alertname: ZebuServerDown, eval_time: 21m }
+      - alertname: ZebuServerDown
+        eval_time: 23m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: a cannot be scraped
+              description: Check the process and its log. zebu status shows whether the others have a quorum.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'zebu_server_info{job="zebu", instance="a", role="follower"}', values: '1x19 stale' }
+      - { series: 'zebu_server_info{job="zebu", instance="a", role="read-only"}', values: '_x20 1x40' }
+    alert_rule_test:
+      - { alertname: ZebuNoLeader, eval_time: 20m }
+      - alertname: ZebuNoLeader
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: zebu }
+            exp_annotations:
+              summary: No server of zebu has a leader, so all writes fail
+              description: Start a majority of the servers, and check their quorum and election ports.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_server_info{job="zebu", instance="a", role="follower"}', values: '1x19 stale' }
+      - { series: 'zebu_server_info{job="zebu", instance="a", role="looking"}', values: '_x20 1x40' }
+    alert_rule_test:
+      - { alertname: ZebuNotServing, eval_time: 24m }
+      - alertname: ZebuNotServing
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a, role: looking }
+            exp_annotations:
+              summary: a finds no leader
+              description: Run zebu doctor on this server.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'quorum_size{job="zebu", instance="a"}', values: '3x60' }
+      - { series: 'synced_followers{job="zebu", instance="a"}', values: '2x19 1x40' }
+    alert_rule_test:
+      - { alertname: ZebuFollowerMissing, eval_time: 29m }
+      - alertname: ZebuFollowerMissing
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: The leader of zebu lacks a follower
+              description: The ensemble survives fewer failures. zebu status names the server.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'zebu_last_zxid{job="zebu", instance="a"}', values: '0+1000x18 18000x42' }
+      - { series: 'zebu_last_zxid{job="zebu", instance="b"}', values: '500+1000x60' }
+      - { series: 'zebu_last_zxid{job="other"}', values: '999999x60' }
+    alert_rule_test:
+      - { alertname: ZebuFollowerBehind, eval_time: 24m }
+      - alertname: ZebuFollowerBehind
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: a serves data that is more than two minutes old
+              description: Check its disk and its connection to the leader.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_epoch{job="zebu", instance="a"}', values: '1x5 2 3 4 5x10 6x40' }
+    alert_rule_test:
+      - { alertname: ZebuFrequentElections, eval_time: 20m }
+      - alertname: ZebuFrequentElections
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu }
+            exp_annotations:
+              summary: zebu has changed its leader more than four times in 30 minutes
+              description: The logs say why each leader gave up. Look for slow disks and lost packets.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'condition{job="zebu", instance="a", key="tree_differs"}', values: '0x19 1x40' }
+      - { series: 'condition{job="zebu", instance="a", key="draining"}', values: '1x60' }
+    alert_rule_test:
+      - { alertname: ZebuServerImpaired, eval_time: 20m }
+      - alertname: ZebuServerImpaired
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: zebu, instance: a, key: tree_differs }
+            exp_annotations:
+              summary: a reports tree_differs
+              description: zebu status says what is wrong and what to do.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'condition{job="zebu", instance="a", key="disk"}', values: '0x19 1x40' }
+      - { series: 'condition{job="zebu", instance="a", key="draining"}', values: '1x60' }
+    alert_rule_test:
+      - { alertname: ZebuServerNeedsAttention, eval_time: 29m }
+      - alertname: ZebuServerNeedsAttention
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a, key: disk }
+            exp_annotations:
+              summary: a reports disk
+              description: zebu status says what is wrong and what to do.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'disk_is_nearly_full{job="zebu", instance="a"}', values: '0x19 1x40' }
+    alert_rule_test:
+      - { alertname: ZebuDiskFull, eval_time: 20m }
+      - alertname: ZebuDiskFull
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: zebu, instance: a }
+            exp_annotations:
+              summary: a refuses writes for lack of disk space
+              description: Run zebu purge, or enlarge the volume.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'disk_free_bytes{job="zebu", instance="a"}', values: '1000x19 500-10x40' }
+    alert_rule_test:
+      - { alertname: ZebuDiskFillingUp, eval_time: 34m }
+      - alertname: ZebuDiskFillingUp
+        eval_time: 36m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: The disk of a will be full within four hours
+              description: Set autopurge.purgeInterval, or enlarge the volume.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'memory_is_nearly_full{job="zebu", instance="a"}', values: '0x19 1x40' }
+    alert_rule_test:
+      - { alertname: ZebuMemoryFull, eval_time: 20m }
+      - alertname: ZebuMemoryFull
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: zebu, instance: a }
+            exp_annotations:
+              summary: a refuses nodes or watches for lack of memory
+              description: Delete nodes, or raise the limit. The console shows the largest subtrees.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'max_file_descriptor_count{job="zebu", instance="a"}', values: '100x60' }
+      - { series: 'open_file_descriptor_count{job="zebu", instance="a"}', values: '80x19 81x40' }
+    alert_rule_test:
+      - { alertname: ZebuFileDescriptorsLow, eval_time: 29m }
+      - alertname: ZebuFileDescriptorsLow
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: a uses more than 80 % of its file descriptors
+              description: Raise the limit, or find the clients that leak connections.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_write_latency_seconds_bucket{job="zebu", instance="a", le="0.004"}', values: '0+600x20 12000x40' }
+      - { series: 'zebu_write_latency_seconds_bucket{job="zebu", instance="a", le="4.096"}', values: '0+600x60' }
+      - { series: 'zebu_write_latency_seconds_bucket{job="zebu", instance="a", le="+Inf"}', values: '0+600x60' }
+    alert_rule_test:
+      - { alertname: ZebuSlowWrites, eval_time: 29m }
+      - alertname: ZebuSlowWrites
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: One write in 100 takes more than 500 ms on a
+              description: The log shows the stages of slow requests, and zebu top the busiest clients.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_log_flush_seconds_bucket{job="zebu", instance="a", le="0.004"}', values: '0+600x20 12000x40' }
+      - { series: 'zebu_log_flush_seconds_bucket{job="zebu", instance="a", le="4.096"}', values: '0+600x60' }
+      - { series: 'zebu_log_flush_seconds_bucket{job="zebu", instance="a", le="+Inf"}', values: '0+600x60' }
+    alert_rule_test:
+      - { alertname: ZebuSlowDisk, eval_time: 29m }
+      - alertname: ZebuSlowDisk
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: One flush of the log in 100 takes more than 250 ms on a
+              description: Give dataLogDir a disk of its own.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'certificate_seconds_left{job="zebu", instance="a"}', values: '605940-60x60' }
+    alert_rule_test:
+      - { alertname: ZebuCertificateExpiring, eval_time: 29m }
+      - alertname: ZebuCertificateExpiring
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: A certificate of a expires within a week
+              description: Replace the files. The server reads them again without a restart.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_backup_lag_seconds{job="zebu", instance="a"}', values: '2x19 301x40' }
+    alert_rule_test:
+      - { alertname: ZebuBackupLagging, eval_time: 24m }
+      - alertname: ZebuBackupLagging
+        eval_time: 26m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: The backup a lacks more than five minutes
+              description: Its log says whether the ensemble or the target fails.
+  - interval: 1m
+    input_series:
+      - { series: 'zebu_backup_lag_seconds{job="zebu", instance="a"}', values: '2x19 stale' }
+    alert_rule_test:
+      - { alertname: ZebuBackupStopped, eval_time: 29m }
+      - alertname: ZebuBackupStopped
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu }
+            exp_annotations:
+              summary: The backup of zebu no longer reports
+              description: Check the process of zebu backup save --follow.

@@ -1,0 +1,130 @@
+# Alert rules for Prometheus. An ensemble is all targets with the same labels `job` and, if there is one, `namespace`.
+# No rule names a job: `and ... zebu_serving` keeps a rule away from other programs that have a metric of the same name.
+groups:
+  - name: zebu
+    rules:
+      - alert: ZebuServerDown
+        expr: up == 0 and on (namespace, job) last_over_time(zebu_serving[1d])
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: Check the process and its log. zebu status shows whether the others have a quorum.
+      - alert: ZebuNoLeader
+        expr: >-
+          group by (namespace, job) (last_over_time(zebu_serving[1h]))
+          unless on (namespace, job) zebu_server_info{role=~"leader|follower|observer|standalone"}
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "No server of {{ $labels.job }} has a leader, so all writes fail"
+          description: Start a majority of the servers, and check their quorum and election ports.
+      - alert: ZebuNotServing
+        expr: zebu_server_info{role=~"looking|read-only"}
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} finds no leader"
+          description: Run zebu doctor on this server.
+      - alert: ZebuFollowerMissing
+        expr: synced_followers + 1 < quorum_size and on (namespace, job, instance) zebu_serving
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The leader of {{ $labels.job }} lacks a follower"
+          description: The ensemble survives fewer failures. zebu status names the server.
+      - alert: ZebuFollowerBehind
+        expr: >-
+          zebu_last_zxid < on (namespace, job) group_left ()
+          max by (namespace, job) (zebu_last_zxid offset 2m) and zebu_serving == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} serves data that is more than two minutes old"
+          description: Check its disk and its connection to the leader.
+      - alert: ZebuFrequentElections
+        expr: max by (namespace, job) (changes(zebu_epoch[30m])) > 4
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.job }} has changed its leader more than four times in 30 minutes"
+          description: The logs say why each leader gave up. Look for slow disks and lost packets.
+      - alert: ZebuServerImpaired
+        expr: condition{key=~"stuck|tree_differs"} == 1 and on (namespace, job, instance) zebu_serving
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.key }}"
+          description: zebu status says what is wrong and what to do.
+      - alert: ZebuServerNeedsAttention
+        expr: condition{key!~"stuck|tree_differs|not_serving|draining"} == 1 and on (namespace, job, instance) zebu_serving
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} reports {{ $labels.key }}"
+          description: zebu status says what is wrong and what to do.
+      - alert: ZebuDiskFull
+        expr: disk_is_nearly_full == 1 and on (namespace, job, instance) zebu_serving
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses writes for lack of disk space"
+          description: Run zebu purge, or enlarge the volume.
+      - alert: ZebuDiskFillingUp
+        expr: predict_linear(disk_free_bytes[6h], 4 * 3600) < 0 and on (namespace, job, instance) zebu_serving
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} will be full within four hours"
+          description: Set autopurge.purgeInterval, or enlarge the volume.
+      - alert: ZebuMemoryFull
+        expr: memory_is_nearly_full == 1 and on (namespace, job, instance) zebu_serving
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses nodes or watches for lack of memory"
+          description: Delete nodes, or raise the limit. The console shows the largest subtrees.
+      - alert: ZebuFileDescriptorsLow
+        expr: open_file_descriptor_count / max_file_descriptor_count > 0.8 and on (namespace, job, instance) zebu_serving
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} uses more than 80 % of its file descriptors"
+          description: Raise the limit, or find the clients that leak connections.
+      - alert: ZebuSlowWrites
+        expr: histogram_quantile(0.99, rate(zebu_write_latency_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One write in 100 takes more than 500 ms on {{ $labels.instance }}"
+          description: The log shows the stages of slow requests, and zebu top the busiest clients.
+      - alert: ZebuSlowDisk
+        expr: histogram_quantile(0.99, rate(zebu_log_flush_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "One flush of the log in 100 takes more than 250 ms on {{ $labels.instance }}"
+          description: Give dataLogDir a disk of its own.
+      - alert: ZebuCertificateExpiring
+        expr: certificate_seconds_left < 7 * 86400 and on (namespace, job, instance) zebu_serving
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires within a week"
+          description: Replace the files. The server reads them again without a restart.
+      - alert: ZebuBackupLagging
+        expr: zebu_backup_lag_seconds > 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup {{ $labels.instance }} lacks more than five minutes"
+          description: Its log says whether the ensemble or the target fails.
+      - alert: ZebuBackupStopped
+        expr: >-
+          group by (namespace, job) (last_over_time(zebu_backup_lag_seconds[1d]))
+          unless on (namespace, job) zebu_backup_lag_seconds
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The backup of {{ $labels.job }} no longer reports"
+          description: Check the process of zebu backup save --follow.
