@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -54,10 +56,12 @@ pub enum Fault {
     NoAnswers,
     /// Fill one server's disk, choosing a zebu server if possible
     FillDisk,
+    /// Run `zebu move-leader`
+    MoveLeader,
 }
 
 /// The faults to choose from. Repeated entries make a fault more likely.
-const CHOICE: [Fault; 20] = [
+const CHOICE: [Fault; 22] = [
     Fault::Kill,
     Fault::Kill,
     Fault::Kill,
@@ -78,7 +82,18 @@ const CHOICE: [Fault; 20] = [
     Fault::OneWay,
     Fault::NoAnswers,
     Fault::FillDisk,
+    Fault::MoveLeader,
+    Fault::MoveLeader,
 ];
+
+/// Returns the command `zebu move-leader`, with the login of the suites' superuser.
+pub(crate) fn move_leader(zebu: &Path, server: SocketAddr) -> Command {
+    let mut command = Command::new(zebu);
+    command
+        .args(["move-leader", "-s", &server.to_string()])
+        .env("ZEBU_AUTH", "super:secret");
+    command
+}
 
 /// Injects faults into the servers, network and disks of one chaos test.
 #[derive(Debug)]
@@ -88,6 +103,7 @@ pub(super) struct Faults {
     disks: Vec<Disk>,
     random: Random,
     start: Instant,
+    zebu: PathBuf,
     timeline: File,
     /// Servers whose disk has been filled since the ensemble was last healthy. These servers are allowed to exit.
     full: BTreeSet<usize>,
@@ -121,22 +137,28 @@ impl Faults {
         network: Network,
         disks: Vec<Disk>,
         random: Random,
-        start: Instant,
+        zebu: PathBuf,
         options: &Options,
         folder: &Path,
     ) -> Result<Self> {
+        let has_zebu = ensemble
+            .members()
+            .iter()
+            .any(|member| member.program() == Product::Zebu);
         let choice: Vec<Fault> = CHOICE
             .into_iter()
-            .filter(|fault| !options.without.contains(fault))
+            .filter(|fault| !options.without.contains(fault) && (has_zebu || *fault != Fault::MoveLeader))
             .collect();
         ensure!(!choice.is_empty(), "no fault is left");
         let file = folder.join("timeline.log");
+        let start = Instant::now();
         Ok(Self {
             ensemble,
             network,
             disks,
             random,
             start,
+            zebu,
             timeline: File::create(&file).with_context(|| format!("cannot make {}", file.display()))?,
             full: BTreeSet::new(),
             healed: start,
@@ -301,6 +323,13 @@ impl Faults {
                 self.log(&event);
                 self.full.insert(target);
                 self.disks[target].fill()?;
+            }
+            Fault::MoveLeader => {
+                // Among other faults, the command may well be refused.
+                let mut command = move_leader(&self.zebu, self.ensemble.member(target).client());
+                let output = command.args(["--timeout", "500"]).output()?;
+                let said = [output.stdout, output.stderr].concat();
+                self.log(&format!("{event}: {}", String::from_utf8_lossy(&said).trim_end()));
             }
         }
         if cuts != *self.network.cuts() {

@@ -60,6 +60,9 @@ pub struct Options {
     /// Insert a violation into the recorded history before the check; the run passes if the check finds it
     #[arg(long)]
     plant: Option<Plant>,
+    /// Run this program instead of building zebu
+    #[arg(long, value_name = "FILE")]
+    zebu: Option<PathBuf>,
     /// Keep histories and logs even if the run passes
     #[arg(long)]
     keep: bool,
@@ -79,9 +82,10 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     let programs = programs(&options.program, usize::from(options.servers))?;
     let seed = options.seed.unwrap_or_else(new_seed);
     if isolation::is_inside() {
-        return run::run(workspace, options, &programs, seed);
+        let zebu = std::path::absolute(options.zebu.clone().unwrap_or_else(|| workspace.zebu_binary()))?;
+        return run::run(&workspace.with_zebu_binary(zebu), options, &programs, seed);
     }
-    if programs.contains(&Product::Zebu) {
+    if programs.contains(&Product::Zebu) && options.zebu.is_none() {
         build(workspace)?;
     }
     println!("chaos: {} servers of {}, seed {seed}", options.servers, options.program);

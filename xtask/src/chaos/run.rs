@@ -14,6 +14,7 @@ use signal_hook::iterator::Signals;
 
 use super::faults::Faults;
 use super::{Options, folder};
+use crate::interop::admin::SUPER_DIGEST;
 use crate::interop::datadir::copy_folder;
 use zebu_testkit::check::{self, Property, Report, Violation};
 use zebu_testkit::ensemble::disk::Disk;
@@ -57,8 +58,8 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     let mut ensemble = Ensemble::prepare(workspace, &folder, &setup(), programs, &network.places()?)?;
     ensemble.start()?;
     ensemble.wait_until_all_serve(READY_WITHIN)?;
-    let start = Instant::now();
-    let mut faults = Faults::new(ensemble, network, disks, random.fork(0), start, options, &folder)?;
+    let zebu = workspace.zebu_binary();
+    let mut faults = Faults::new(ensemble, network, disks, random.fork(0), zebu, options, &folder)?;
     let outcome = under_load(&mut faults, options, &mut random, &folder);
     let passed = match &outcome {
         Ok(findings) => conclude(findings, options, &folder)?,
@@ -97,7 +98,7 @@ struct Findings {
 
 /// Installs signal handlers that exit this process. As PID 1 of its namespace, the process would otherwise ignore these
 /// signals. When it exits, the kernel kills all other processes in the namespace.
-fn end_at_signals() -> Result<()> {
+pub(crate) fn end_at_signals() -> Result<()> {
     let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot listen to signals")?;
     thread::spawn(move || {
         if signals.forever().next().is_some() {
@@ -114,9 +115,14 @@ fn setup() -> Setup {
         tick_ms: 500,
         init_limit_ticks: 20,
         sync_limit_ticks: 5,
-        lines: ["snapCount=2000", "preAllocSize=64", "globalOutstandingLimit=1000"]
-            .map(str::to_owned)
-            .into(),
+        lines: [
+            "snapCount=2000",
+            "preAllocSize=64",
+            "globalOutstandingLimit=1000",
+            &format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"),
+        ]
+        .map(str::to_owned)
+        .into(),
         java: JavaOptions {
             heap_mib: Some(192),
             properties: PROPERTIES

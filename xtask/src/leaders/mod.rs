@@ -1,12 +1,186 @@
-//! Tests of what clients notice of a change of leader.
+//! `cargo xtask leaders`: tests of what clients notice of a change of leader.
+//!
+//! Each [`Part`] gets three new voters and an observer, with the times of ZooKeeper's sample configuration. The whole
+//! run is isolated in its own namespaces ([`zebu_testkit::ensemble::isolation`]).
+
+mod kills;
+mod load;
+mod moves;
+mod servers;
+mod silence;
+
+use std::collections::BTreeSet;
+use std::env;
+use std::path::{self, Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use clap::{Args, ValueEnum};
+use zebu_testkit::ensemble::isolation;
+use zebu_testkit::ensemble::network::Network;
+use zebu_testkit::java::JavaVersion;
+use zebu_testkit::server::Product;
+use zebu_testkit::workspace::Workspace;
+
+use self::servers::Servers;
+use crate::chaos;
+use crate::context::{Context, Tally};
+use crate::install::{self, Need};
+use crate::report::Progress;
 
 /// Tests of what clients notice of a change of leader.
 #[derive(clap::Subcommand)]
-pub enum Command {}
+pub enum Command {
+    /// Move, kill, freeze and cut off leaders, and check what their clients notice
+    Leaders(Options),
+}
+
+/// Options of `cargo xtask leaders`.
+#[derive(Args)]
+pub struct Options {
+    /// Run only these parts, separated by commas
+    #[arg(
+        long,
+        value_name = "PART",
+        value_delimiter = ',',
+        default_value = "moves,kills,locks,silence,load"
+    )]
+    only: Vec<Part>,
+    /// Number of moves, and of kills
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    rounds: u32,
+    /// Duration of the load, in seconds
+    #[arg(long, default_value_t = 1200, value_parser = clap::value_parser!(u64).range(1..))]
+    seconds: u64,
+    /// A further line for zoo.cfg (can be repeated)
+    #[arg(long, value_name = "KEY=VALUE")]
+    setting: Vec<String>,
+    /// Run this program instead of building zebu
+    #[arg(long, value_name = "FILE")]
+    zebu: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Part {
+    /// Curator clients that write and wait at a latch notice nothing of `zebu move-leader`
+    Moves,
+    /// Clients of the other servers keep connections, locks and watches when the leader is killed
+    Kills,
+    /// A server that is cut off does not answer the holder of a lock that has expired elsewhere
+    Locks,
+    /// Measure the time without writes after a leader is frozen or cut off, beside Java
+    Silence,
+    /// Full load with snapshots causes no election
+    Load,
+}
 
 impl Command {
-    /// Runs the command.
-    pub fn run(self, _workspace: &crate::workspace::Workspace) -> anyhow::Result<bool> {
-        match self {}
+    /// Runs the command. Returns `true` if all checks pass.
+    ///
+    /// # Errors
+    /// When the run cannot be prepared.
+    pub fn run(self, workspace: &Workspace) -> Result<bool> {
+        let Self::Leaders(options) = self;
+        if isolation::is_inside() {
+            return run_inside(workspace, &options);
+        }
+        if options.zebu.is_none() {
+            chaos::build(workspace)?;
+        }
+        let progress = Progress::start(1, 1, "leaders", "prepare clients and servers");
+        let context = Context::new(workspace.clone(), "leaders", progress.clone())?;
+        prepare(&context, &options.only).with_context(|| format!("see {}", context.log_path().display()))?;
+        progress.finish("clients and servers are ready");
+        let status = isolation::command(env::args_os().skip(1))?.status();
+        Ok(status
+            .context("cannot start unshare: it comes with util-linux")?
+            .success())
+    }
+}
+
+/// Runs the short form, as a step of `cargo xtask test`.
+///
+/// # Errors
+/// When the run cannot be prepared.
+pub fn step(context: &Context) -> Result<Tally> {
+    // On a busy machine, a server may be silent for long, and an election may be slow.
+    const PATIENT: &str = "--rounds 10 --setting holdClientsMs=15000 --setting silenceLimitMs=10000";
+    moves::compile(context)?;
+    let mut tally = Tally::default();
+    for (part, more) in [("moves", PATIENT), ("kills", PATIENT), ("locks", "")] {
+        let arguments = ["leaders", "--only", part].into_iter().chain(more.split_whitespace());
+        let (passed, output) = context.run_for_result(&mut isolation::command(arguments)?)?;
+        context.announce(&output);
+        tally.passed += u64::from(passed);
+        tally.failed += u64::from(!passed);
+    }
+    Ok(tally)
+}
+
+fn prepare(context: &Context, parts: &[Part]) -> Result<()> {
+    install::install(context, &BTreeSet::from([Need::Iproute2]))?;
+    if parts.contains(&Part::Silence) {
+        install::install(
+            context,
+            &BTreeSet::from([Need::Java, Need::Maven, Need::MavenZooKeeper]),
+        )?;
+    }
+    if parts.contains(&Part::Moves) {
+        install::install(
+            context,
+            &BTreeSet::from([Need::Java, Need::Maven, Need::JavaClientTests]),
+        )?;
+        moves::compile(context)?;
+    }
+    Ok(())
+}
+
+fn run_inside(workspace: &Workspace, options: &Options) -> Result<bool> {
+    chaos::run::end_at_signals()?;
+    let zebu = options.zebu.clone().unwrap_or_else(|| workspace.zebu_binary());
+    let workspace = workspace.with_zebu_binary(path::absolute(zebu)?);
+    let mut network = Network::build(servers::COUNT)?;
+    let mut has_passed = true;
+    for &part in &options.only {
+        let folder = tempfile::Builder::new()
+            .prefix("leaders-")
+            .tempdir_in(workspace.logs())?;
+        match play(part, &workspace, options, &mut network, folder.path()) {
+            Ok(result) => println!("{part:?}: {result}"),
+            Err(error) => {
+                println!(
+                    "{part:?} FAILED: {error:#}\nthe logs are in {}",
+                    folder.keep().display()
+                );
+                has_passed = false;
+            }
+        }
+        network.heal()?;
+    }
+    Ok(has_passed)
+}
+
+/// Runs one part, and returns its figures.
+fn play(part: Part, workspace: &Workspace, options: &Options, network: &mut Network, folder: &Path) -> Result<String> {
+    let places = network.places()?;
+    let start = |product: Product| {
+        Servers::start(
+            workspace,
+            &folder.join(product.name()),
+            product,
+            &places,
+            &options.setting,
+        )
+    };
+    let servers = start(Product::Zebu)?;
+    match part {
+        Part::Moves => moves::run(servers, workspace, folder, options.rounds),
+        Part::Kills => kills::run(servers, options.rounds),
+        Part::Locks => silence::locks(servers, network),
+        Part::Load => load::run(servers, workspace, options.seconds),
+        Part::Silence => {
+            let zebu = silence::pauses(servers, network)?;
+            let java = silence::pauses(start(Product::Java(JavaVersion::Maven39))?, network)?;
+            Ok(silence::compare(&zebu, &java))
+        }
     }
 }
