@@ -130,7 +130,7 @@ impl Ask {
     }
 
     /// Sends a four-letter command and returns the response.
-    fn word(&self, server: &Server, word: &str) -> Result<String, Refusal> {
+    pub(crate) fn word(&self, server: &Server, word: &str) -> Result<String, Refusal> {
         let answered = self.send(server, word);
         let bytes = answered.map_err(|error| Refusal::Silent(clean(&error.to_string())))?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())

@@ -27,6 +27,7 @@ use crate::protection::{ProtectionError, ProtectionOptions};
 pub(crate) use ask::Ask;
 use ask::Seen;
 use report::Report;
+pub(crate) use report::table;
 use verdict::Known;
 pub(crate) use word::Word;
 
@@ -110,7 +111,7 @@ impl Status {
 impl Ask {
     /// Prepares for queries that may need a session. Loads the keys, certificates and passwords, and logs in to
     /// Kerberos if configured. `timeout_ms` is the timeout for each response.
-    fn with_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
+    pub(crate) fn with_login(options: &ProtectionOptions, timeout_ms: u32) -> Result<Self, ProtectionError> {
         Ok(Self {
             protection: options.protection(&options.java_properties()?)?,
             within: Duration::from_millis(timeout_ms.into()),
@@ -127,12 +128,18 @@ impl Ask {
 
     /// Queries the named servers and the other members of their ensemble, and checks the responses.
     fn check_ensemble(&self, named: &[Server]) -> Report {
+        let (list, mut seen) = self.discover(named);
+        let target = self.settle(&mut seen);
+        Report::new(list, seen, target)
+    }
+
+    /// Queries the named servers and the other members of their ensemble. Returns the list of servers and the responses.
+    pub(crate) fn discover(&self, named: &[Server]) -> (QuorumConfig, Vec<Seen>) {
         let mut seen = self.query_all(named);
         let list = self.newest_list(&seen);
         let others = unqueried_members(&list, &seen, self.protection.tls.is_some());
         seen.extend(self.query_all(&others));
-        let target = self.settle(&mut seen);
-        Report::new(list, seen, target)
+        (list, seen)
     }
 
     /// Asks again where responses may differ only because they were given at different moments. Returns the zxid that
@@ -151,7 +158,7 @@ impl Ask {
 
     /// Returns the newest ensemble membership list that any server reported. Returns an empty list if no server
     /// reported one, which is normal for a standalone server.
-    fn newest_list(&self, seen: &[Seen]) -> QuorumConfig {
+    pub(crate) fn newest_list(&self, seen: &[Seen]) -> QuorumConfig {
         let lists = seen.iter().filter_map(|one| Some(&one.configured.as_ref().ok()?.list));
         if let Some(newest) = lists.max_by_key(|list| (list.version, list.members.len()))
             && !newest.members.is_empty()
@@ -170,7 +177,7 @@ impl Ask {
 }
 
 /// Returns the members that have not been queried yet and whose client address is known or can be guessed.
-fn unqueried_members(list: &QuorumConfig, seen: &[Seen], uses_tls: bool) -> Vec<Server> {
+pub(crate) fn unqueried_members(list: &QuorumConfig, seen: &[Seen], uses_tls: bool) -> Vec<Server> {
     let asked: BTreeSet<Sid> = (0..seen.len())
         .filter_map(|index| verdict::member_of(list, seen, index))
         .collect();

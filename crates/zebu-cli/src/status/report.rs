@@ -60,19 +60,7 @@ impl Report {
     pub(crate) fn text(&self) -> String {
         let mut rows = vec![HEADS.map(str::to_owned)];
         rows.extend((0..self.seen.len()).map(|index| self.row(index)));
-        let mut widths = [0; HEADS.len()];
-        for row in &rows {
-            for (width, cell) in widths.iter_mut().zip(row) {
-                *width = cell.chars().count().max(*width);
-            }
-        }
-        let mut text = String::new();
-        for row in &rows {
-            let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
-            let line = cells.collect::<Vec<_>>().join("  ");
-            text.push_str(line.trim_end());
-            text.push('\n');
-        }
+        let mut text = table(&rows);
         if !self.list.members.is_empty() {
             let voters = self.list.participants().count();
             let observers = self.list.observers().count();
@@ -232,4 +220,22 @@ const fn what(refusal: &Refusal) -> &'static str {
         Refusal::NotAllowed => "not allowed",
         Refusal::Nonsense(_) => "no ZooKeeper",
     }
+}
+
+/// Returns one line for each row, with aligned columns.
+pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    let mut widths = [0; N];
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        let line = cells.collect::<Vec<_>>().join("  ");
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
 }

@@ -1,5 +1,6 @@
-//! Handles a connection's first frame: either a four-letter word or a session request.
+//! Handles a connection's first frame: a four-letter word, a control request or a session request.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -11,6 +12,7 @@ use zebu_tls::looks_like_tls;
 use crate::clients::requests::{Flow, Handled};
 use crate::connection::conn::ConnHandle;
 use crate::connection::connection_throttle::Wanted;
+use crate::ops::admin::control;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
@@ -23,7 +25,7 @@ const CONNECT_BYTES_MAX: usize = 8 << 10;
 
 /// Handles the first frame if it is complete. Returns [`Flow::Wait`] if the node thread must check the session request
 /// first.
-pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handled {
+pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> Handled {
     let Some((first, rest)) = bytes.split_first_chunk::<4>() else {
         return (0, Flow::Read);
     };
@@ -31,6 +33,12 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         return match word.argument_bytes(&shared.config.four_letter_words) {
             needed if rest.len() < needed => (0, Flow::Read),
             needed => (bytes.len(), Flow::Word(word.with_argument(&rest[..needed]))),
+        };
+    }
+    if *first == control::MARK {
+        return match control::accept(shared, conn, rest) {
+            true => (bytes.len(), Flow::Wait),
+            false => (0, Flow::Read),
         };
     }
     let len = match usize::try_from(i32::from_be_bytes(*first)) {
@@ -53,6 +61,10 @@ pub(crate) fn handle(shared: &Shared, conn: &ConnHandle, bytes: &[u8]) -> Handle
         tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: invalid handshake");
         return (0, Flow::Closed);
     };
+    if shared.clients.drain.is_on() {
+        tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: the server is draining");
+        return (0, Flow::Closed);
+    }
     let wanted = match request.session {
         SessionId::NONE if shared.has_local_sessions() => Wanted::NewLocal,
         SessionId::NONE => Wanted::New,

@@ -2,6 +2,7 @@
 
 pub(crate) mod applied;
 pub(crate) mod disk_room;
+pub(crate) mod drain;
 pub(crate) mod events;
 pub(crate) mod gate;
 pub(crate) mod heartbeat;

@@ -28,6 +28,7 @@ use crate::connection::connection_throttle::ConnectionThrottle;
 use crate::connection::limits::Limits;
 use crate::state::applied::Applied;
 use crate::state::disk_room::DiskRoom;
+use crate::state::drain::Drain;
 use crate::state::events::{NodeEvent, NodeQueue};
 use crate::state::heartbeat::Heartbeat;
 use crate::state::links::leader_stats::LeaderStats;
@@ -114,6 +115,7 @@ pub(crate) struct ClientState {
     pub(crate) auth: AuthConfig,
     /// SASL credentials of the users who can authenticate.
     pub(crate) sasl: Option<ServerLogin>,
+    pub(crate) drain: Drain,
     pub(crate) heartbeat: Heartbeat,
     pub(crate) long_lists: LongLists,
     pub(crate) limits: Limits,
@@ -252,6 +254,7 @@ impl Shared {
             clients: ClientState {
                 auth,
                 sasl,
+                drain: Drain::default(),
                 heartbeat: Heartbeat::default(),
                 long_lists: LongLists::default(),
                 limits,

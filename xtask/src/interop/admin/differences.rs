@@ -13,7 +13,9 @@ const DIFFERENCES: &[Difference] = &[
     ("*mntr", "java: *_zookeeper_write_per_namespace*", CONFIG),
     ("*monitor", "java: *_zookeeper_write_per_namespace*", CONFIG),
     // Differences in other commands.
-    ("* /commands*", "zebu: *>shed_connections</a>", SHED),
+    ("* /commands*", "zebu: *>shed_connections</a>", OWN),
+    ("* /commands*", "zebu: *>drain</a>", OWN),
+    ("* /commands*", "zebu: *>move_leader</a>", OWN),
     (
         "*: GET /commands/sys*",
         "*",
@@ -60,7 +62,7 @@ const DIFFERENCES: &[Difference] = &[
 const MORE: &str =
     "zebu also measures its own parts, and has names of other releases; a name of Java that is missing is still found";
 const CONFIG: &str = "each zebu server writes /zookeeper/config itself, without a transaction";
-const SHED: &str = "the list of commands includes shed_connections, which Java 3.9 does not have";
+const OWN: &str = "the list includes commands that Java 3.9 does not have";
 
 /// Tracks which entries of `DIFFERENCES` have matched an actual difference so far, by index.
 #[derive(Default)]

@@ -93,6 +93,19 @@ pub(super) fn may_administer(shared: &Shared, ids: &[Id]) -> bool {
     has_own_right(root.acl(), ids, replica.tree().settings())
 }
 
+/// Returns whether a client with these identities could change the list of servers, and so remove any server.
+pub(super) fn may_reconfigure(shared: &Shared, ids: &[Id]) -> bool {
+    if !shared.config.ensemble.reconfig_enabled || gate::lacks_required_id(&shared.config, ids) {
+        return false;
+    }
+    let replica = shared.replica.read();
+    let list = replica
+        .tree()
+        .node(zebu_tree::CONFIG)
+        .filter(|_| shared.config.is_distributed());
+    list.is_some_and(|list| access::permits(list.acl(), Perms::WRITE, ids, replica.tree().settings()))
+}
+
 fn has_own_right(acl: &AclList, ids: &[Id], settings: &Settings) -> bool {
     let entries = acl.entries().unwrap_or_default().iter();
     let by_name: Vec<Acl> = entries.filter(|entry| entry.id.scheme != "world").cloned().collect();

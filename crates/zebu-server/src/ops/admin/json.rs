@@ -22,6 +22,10 @@ pub(crate) enum Json {
 /// An object's fields, in order.
 pub(crate) type Fields = Vec<(String, Json)>;
 
+pub(super) fn fields<const N: usize>(fields: [(&str, Json); N]) -> Fields {
+    fields.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
 macro_rules! from_whole {
     ($($type:ty)*) => {
         $(
@@ -62,8 +66,8 @@ impl<T: Into<Self>> From<Vec<T>> for Json {
 
 impl Json {
     /// Creates an object with these fields.
-    pub(crate) fn object<const N: usize>(fields: [(&str, Self); N]) -> Self {
-        Self::Object(fields.map(|(name, value)| (name.to_owned(), value)).into())
+    pub(crate) fn object<const N: usize>(named: [(&str, Self); N]) -> Self {
+        Self::Object(fields(named))
     }
 
     /// Writes the value. `depth` is the number of enclosing objects.

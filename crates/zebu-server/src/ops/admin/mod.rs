@@ -30,10 +30,12 @@ use crate::state::shared::Shared;
 use crate::telemetry::stats::Counter;
 
 mod commands;
+pub(crate) mod control;
 mod credentials;
 mod foreign;
 mod health;
 mod json;
+mod maintenance;
 
 const LOG_TARGET: &str = "zebu_server::admin";
 

@@ -89,6 +89,7 @@ type Check = fn(&Facts<'_>) -> Option<Condition>;
 const CHECKS: &[(&str, Check)] = &[
     ("not_serving", not_serving),
     ("awaits_data", awaits_data),
+    ("draining", draining),
     ("stuck", stuck),
     ("tree_differs", tree_differs),
     ("restore", restore),
@@ -161,6 +162,16 @@ fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
         Severity::NotReady.because(
             "this server lacks data, and does not vote until a leader has sent all of it (db.autocreate=false)",
             "start a quorum of the other servers",
+        )
+    })
+}
+
+fn draining(facts: &Facts<'_>) -> Option<Condition> {
+    let is_on = facts.shared.clients.drain.is_on();
+    is_on.then(|| {
+        Severity::NotReady.because(
+            "the server is draining, and accepts no clients",
+            "zebu drain --undo or a restart ends this",
         )
     })
 }

@@ -23,6 +23,8 @@ pub(crate) struct LeaderStats {
     pub(crate) synced_non_voting_followers: AtomicU64,
     /// Number of synchronized observers. This field is also used by a follower that serves observers.
     pub(crate) synced_observers: AtomicU64,
+    /// This leader and its synchronized learners.
+    pub(crate) synced: Mutex<BTreeSet<Sid>>,
     /// Whether this leader and its synchronized followers form a quorum.
     pub(crate) has_quorum: AtomicBool,
     /// The connections of all learners that have sent their server id.
@@ -63,6 +65,7 @@ impl LeaderStats {
             synced_followers: AtomicU64::new(0),
             synced_non_voting_followers: AtomicU64::new(0),
             synced_observers: AtomicU64::new(0),
+            synced: Mutex::new(BTreeSet::new()),
             has_quorum: AtomicBool::new(false),
             links: Mutex::new(Vec::new()),
             observers: Mutex::new(Vec::new()),
@@ -135,6 +138,7 @@ impl LeaderStats {
         }
         let has_quorum = leader.members().all_quorums(|sid| in_sync.contains(&sid));
         self.has_quorum.store(has_quorum, Ordering::Relaxed);
+        *self.synced.lock() = in_sync;
         self.learners.store(links.len() as u64, Ordering::Relaxed);
         self.synced_followers.store(followers, Ordering::Relaxed);
         self.synced_non_voting_followers.store(strangers, Ordering::Relaxed);

@@ -16,7 +16,8 @@ use zebu_tree::access;
 use super::Admin;
 use super::credentials::{self, Refusal};
 use super::foreign::{has_foreign_host, is_foreign};
-use super::json::{Fields, Json};
+use super::json::{Fields, Json, fields};
+use super::maintenance::{self, Arguments, Maintenance};
 use crate::base::java_text::Host;
 use crate::ops::words::{dump::Sessions, on_another_thread, wait_for_turn};
 use crate::state::shared::Shared;
@@ -71,6 +72,8 @@ enum Work {
     Snapshot,
     Restore,
     ShedConnections,
+    /// A command that only zebu has.
+    Maintenance(Maintenance),
 }
 
 /// All commands, sorted by their primary names.
@@ -83,6 +86,9 @@ static COMMANDS: &[Command] = &[
     .only(Access::Operators),
     command(&["connections", "cons"], Work::List(clients::connections)),
     command(&["dirs"], Work::Files(server::directory_sizes)),
+    command(&["drain"], Work::Maintenance(Maintenance::Drain))
+        .always()
+        .only(Access::Administrators),
     command(&["dump"], Work::Dump),
     command(&["environment", "env", "envi"], Work::Files(server::environment)).always(),
     command(&["get_trace_mask", "gtmk"], Work::Quick(server::trace_mask)).always(),
@@ -143,7 +149,7 @@ impl Command {
 
     /// Returns whether the command uses POST. All other commands use GET.
     const fn takes_post(&self) -> bool {
-        matches!(self.work, Work::Restore | Work::ShedConnections)
+        matches!(self.work, Work::Restore | Work::ShedConnections | Work::Maintenance(_))
     }
 }
 
@@ -315,8 +321,27 @@ async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Re
         Work::Snapshot => return Some(snapshot::snapshot(admin, shared, &request).await),
         Work::Restore => return Some(restore::answer(admin, shared, request).await),
         Work::ShedConnections => return shed::shed(shared, request).await,
+        Work::Maintenance(work) => match maintain(shared, work, request).await {
+            Ok(fields) => fields,
+            Err((status, error)) => return Some(Answer::Failure(status, error)),
+        },
     };
     Some(Answer::Fields(fields))
+}
+
+async fn maintain(
+    shared: &Arc<Shared>,
+    work: Maintenance,
+    mut request: Request,
+) -> Result<Fields, maintenance::Refusal> {
+    if !request.query.is_empty() {
+        return Err(maintenance::invalid(
+            "the arguments belong in the body, as JSON".to_owned(),
+        ));
+    }
+    let body = request.body.read(maintenance::REQUEST_BYTES_MAX).await;
+    let body = body.map_err(|error| maintenance::invalid(error.to_string()))?;
+    work.begin(shared, Arguments::parse(&body)?).await
 }
 
 /// Returns an HTML page with links to all commands. Unlike Java ZooKeeper, zebu sets a content type, so that browsers
@@ -342,10 +367,6 @@ fn reply(status: StatusCode, mut fields: Fields, name: &str, error: Json) -> Res
         fields.push(("error".to_owned(), error));
     }
     Response::text(status, "application/json", Json::Object(fields).to_string())
-}
-
-fn fields<const N: usize>(fields: [(&str, Json); N]) -> Fields {
-    fields.map(|(name, value)| (name.to_owned(), value)).into()
 }
 
 #[cfg(test)]

@@ -1,0 +1,149 @@
+//! The commands `drain` and `move_leader`, for the admin port and for control requests.
+//!
+//! Both only begin the work. The caller sees its end in [`state`].
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use serde_json::{Map, Value};
+use zebu_http::StatusCode;
+use zebu_node::Close;
+use zebu_proto::Sid;
+
+use super::json::{Fields, Json, fields};
+use crate::connection::conn::Conn;
+use crate::ops::words::connections;
+use crate::state::drain::Schedule;
+use crate::state::shared::{ServerRole, Shared};
+
+const LOG_TARGET: &str = "zebu_server::admin::maintenance";
+
+/// Duration of a drain whose request names none.
+const DRAIN_MS: u64 = 10_000;
+/// How often a drain closes connections.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
+/// Maximum size of a request.
+pub(super) const REQUEST_BYTES_MAX: usize = 8 << 10;
+
+/// Why a command was not carried out.
+pub(super) type Refusal = (StatusCode, String);
+
+/// A command.
+#[derive(Clone, Copy)]
+pub(super) enum Maintenance {
+    Drain,
+}
+
+impl Maintenance {
+    pub(super) async fn begin(self, shared: &Arc<Shared>, arguments: Arguments) -> Result<Fields, Refusal> {
+        match self {
+            Self::Drain => drain(shared, arguments),
+        }
+    }
+}
+
+/// The fields of a request that have not been taken yet.
+#[derive(Default)]
+pub(super) struct Arguments(pub(super) Map<String, Value>);
+
+impl Arguments {
+    pub(super) fn parse(bytes: &[u8]) -> Result<Self, Refusal> {
+        if bytes.is_empty() {
+            return Ok(Self::default());
+        }
+        let object = serde_json::from_slice(bytes).map(Self);
+        object.map_err(|error| invalid(format!("the request has to be a JSON object: {error}")))
+    }
+
+    /// Takes a field, which may be missing or null.
+    pub(super) fn take<T>(&mut self, name: &str, read: fn(&Value) -> Option<T>) -> Result<Option<T>, Refusal> {
+        let value = self.0.remove(name).filter(|value| !value.is_null());
+        let read = |value| read(&value).ok_or_else(|| invalid(format!("the field {name} has an invalid value")));
+        value.map(read).transpose()
+    }
+
+    /// Refuses further fields, so that a misspelt `undo` does not drain the server.
+    fn finish(self) -> Result<(), Refusal> {
+        let unknown = self.0.keys().next();
+        unknown.map_or(Ok(()), |name| Err(invalid(format!("unknown field {name:?}"))))
+    }
+}
+
+pub(super) const fn invalid(text: String) -> Refusal {
+    (StatusCode::BAD_REQUEST, text)
+}
+
+/// Describes this server's place in its ensemble. Unlike `srvr`, this works on a server that serves no clients.
+pub(super) fn state(shared: &Shared) -> Fields {
+    let (role, own, stats) = (shared.role(), shared.config.server_id, &shared.ensemble.leader_stats);
+    let leader = match role {
+        ServerRole::Leader => own,
+        ServerRole::Follower => Some(Sid(stats.master.load(Ordering::Relaxed))),
+        // An observer may learn from a follower.
+        ServerRole::Observer | ServerRole::Standalone | ServerRole::Looking | ServerRole::ReadOnly => None,
+    };
+    let mut peers = match role {
+        ServerRole::Leader => stats.synced.lock().clone(),
+        _ => shared.ensemble.reachable.lock().clone(),
+    };
+    peers.extend(leader);
+    let id = |sid: Option<Sid>| sid.map_or(Json::Null, |sid| sid.0.into());
+    let is_draining = shared.clients.drain.is_on();
+    fields([
+        ("id", id(own)),
+        ("mode", role.name().into()),
+        ("leader", id(leader)),
+        ("peers", Json::List(peers.into_iter().map(Some).map(id).collect())),
+        ("draining", is_draining.into()),
+        ("clients", clients(shared).len().into()),
+    ])
+}
+
+/// Begins a drain that takes `over_ms`, or ends it with `undo`.
+fn drain(shared: &Arc<Shared>, mut arguments: Arguments) -> Result<Fields, Refusal> {
+    let is_undo = arguments.take("undo", Value::as_bool)?.unwrap_or(false);
+    let over_ms = arguments.take("over_ms", Value::as_u64)?.unwrap_or(DRAIN_MS);
+    arguments.finish()?;
+    if is_undo {
+        shared.clients.drain.undo();
+        tracing::info!(target: LOG_TARGET, "an operator has ended the drain; the server accepts clients");
+    } else {
+        let (begun, clients) = (shared.clock.mono(), clients(shared).len());
+        let schedule = shared.clients.drain.begin(Schedule {
+            begun,
+            over_ms,
+            clients,
+        });
+        tracing::info!(target: LOG_TARGET, clients, over_ms, "an operator drains the server; it accepts no clients until zebu drain --undo");
+        tokio::spawn(disconnect(shared.clone(), schedule));
+    }
+    Ok(state(shared))
+}
+
+/// Closes connections while the schedule is in force. This outlasts the last client, because a handshake may have passed
+/// its check just before the drain began.
+async fn disconnect(shared: Arc<Shared>, schedule: Weak<Schedule>) {
+    while let Some(clients_max) = schedule
+        .upgrade()
+        .map(|schedule| schedule.clients_max(shared.clock.mono()))
+    {
+        let open = clients(&shared).into_iter().filter(|conn| conn.closing().is_none());
+        // Idle clients go first: a client never learns the outcome of a write in flight.
+        let (idle, busy): (Vec<_>, Vec<_>) = open.partition(|conn| conn.in_flight.load(Ordering::Acquire) == 0);
+        let surplus = (idle.len() + busy.len()).saturating_sub(clients_max);
+        for conn in idle.into_iter().chain(busy).take(surplus) {
+            conn.close(Close::AfterOutput);
+        }
+        tokio::time::sleep(DRAIN_INTERVAL).await;
+    }
+}
+
+/// Returns the connections that have a session or wait for one.
+fn clients(shared: &Shared) -> Vec<Arc<Conn>> {
+    let mut clients = Vec::new();
+    connections::for_each(shared, |conn| {
+        clients.extend(conn.awaits_session_until().map(|_| conn.clone()))
+    });
+    clients
+}
