@@ -1,1 +1,52 @@
 //! The tree at an earlier moment: sources, history and restores.
+//!
+//! [`Source`] is the one reader of past data. It never changes or locks a file, so a server may be using them.
+//!
+//! | File | Job |
+//! |---|---|
+//! | `source.rs` | backups, directories and snapshot files; finds the part of a backup that has a moment |
+//! | `files.rs` | the files of one data directory; reads their log past gaps and damage |
+//! | `clock.rs` | finds the zxid of a time |
+//! | `load.rs` | loads the exact tree at a zxid |
+//! | `history.rs` | lists the changes of a subtree |
+//! | `directory.rs` | writes a new data directory |
+//! | `nodes.rs` | gives a loaded tree to the client: for the shell, and to restore a subtree |
+
+mod clock;
+mod directory;
+mod error;
+mod files;
+mod history;
+mod load;
+mod nodes;
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use directory::{NewDirectory, Restored, raised_epoch};
+pub use error::{Doubt, PastError, Warning};
+pub use history::{Change, ChangeKind, Listed, Query};
+pub use load::Loaded;
+pub use source::Source;
+
+use zebu_proto::{WallMillis, Zxid};
+
+/// A point in the history of a tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// After the last transaction that the source has.
+    Latest,
+    /// After this transaction. The start of an epoch, which servers report as their zxid, is accepted too.
+    Zxid(Zxid),
+    /// Before the first transaction with a later time.
+    Time(WallMillis),
+}
+
+/// Work that was done since the last report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Progress {
+    /// Bytes of a backup were fetched.
+    Fetched(u64),
+    /// Nodes or transactions were read.
+    Read(u64),
+}

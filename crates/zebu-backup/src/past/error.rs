@@ -1,0 +1,119 @@
+//! What can be wrong with a source, a moment or the target of a restore.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use thiserror::Error;
+use zebu_proto::Zxid;
+use zebu_store::StoreError;
+
+use crate::archive::ArchiveError;
+
+/// Why past data cannot be read or restored.
+#[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages explain the variants and their fields")]
+#[non_exhaustive]
+pub enum PastError {
+    #[error("cannot {action} {}: {source}", path.display())]
+    Io {
+        action: &'static str,
+        path: PathBuf,
+        source: io::Error,
+    },
+    #[error("{}", without_remedy(.0))]
+    Store(#[from] StoreError),
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error("{} is not a backup, a data directory or a snapshot", .0.display())]
+    NoSource(PathBuf),
+    #[error("{} has logs but no snapshot. If this is a dataLogDir, give dataDir with --from and this directory with --from-log-dir", .0.display())]
+    NoSnapshot(PathBuf),
+    #[error("{} has no transaction log. If the server has a dataLogDir, give it with --from-log-dir; to use a snapshot alone, give its file with --from", .0.display())]
+    NoLog(PathBuf),
+    #[error("--from-log-dir is for data directories; a backup has its own logs")]
+    LogsOfBackup,
+    #[error("the source does not cover that moment: {0}")]
+    NotCovered(String),
+    #[error("{}. The log can be read up to --zxid {last}", without_remedy(source))]
+    BrokenLog { last: Zxid, source: StoreError },
+    #[error("{} is not empty: it contains {name:?}. Nothing was changed. Stop the server and move its data away (myid may stay), or name another directory", path.display())]
+    NotEmpty { path: PathBuf, name: PathBuf },
+}
+
+impl PastError {
+    pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
+        move |source| Self::Io {
+            action,
+            path: path.into(),
+            source,
+        }
+    }
+}
+
+/// Why a loaded tree may differ from the tree that clients saw at that moment.
+#[derive(Clone, Debug, Error)]
+#[allow(missing_docs, reason = "the messages explain the variants and their fields")]
+pub enum Doubt {
+    #[error("{} was written while the tree changed, and has only a part of the changes up to {until}", snapshot.display())]
+    Fuzzy { snapshot: PathBuf, until: Zxid },
+    #[error("the tree differs from the digests in the log since {0}: earlier transactions may be missing")]
+    Digest(Zxid),
+    #[error("the log lacks transactions that only {} has, and that snapshot cannot be used", .0.display())]
+    LostSnapshot(PathBuf),
+    #[error("{} is missing, and with it the newest transactions", .0.display())]
+    LostLog(PathBuf),
+}
+
+/// Something about a source that its user should know.
+#[derive(Clone, Debug, Error)]
+#[allow(missing_docs, reason = "the messages explain the variants and their fields")]
+pub enum Warning {
+    #[error("{}; this snapshot is not used", without_remedy(.0))]
+    Snapshot(StoreError),
+    #[error("{}; the rest of this file is not used", without_remedy(.0))]
+    Log(StoreError),
+    #[error("{0}")]
+    Part(String),
+    #[error("the source lacks the transactions between {after} and {before}")]
+    Gap { after: Zxid, before: Zxid },
+    #[error("{} has no transaction log, so changes after its snapshot are unknown. If the server has a dataLogDir, give it with --from-log-dir", .0.display())]
+    NoLog(PathBuf),
+    #[error(
+        "the servers' clock went back, and showed that time more than once. The first time is used; for the last, give --zxid {0}"
+    )]
+    ClockWentBack(Zxid),
+    #[error(
+        "no log says when the snapshot was taken: it has no value from after that time, but can be older or lack nodes that were deleted later"
+    )]
+    UndatedSnapshot,
+    #[error(
+        "a snapshot was being restored through the admin port at that moment, so the tree mixes two states; the restore began at {0}"
+    )]
+    UnfinishedRestore(Zxid),
+}
+
+impl Warning {
+    /// Returns whether transactions that the source should have cannot be read.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::Log(_) | Self::Part(_))
+    }
+}
+
+/// Describes an error without the store's advice, which is about starting a server.
+fn without_remedy(error: &StoreError) -> String {
+    match error {
+        StoreError::Io { action, path, source } => format!("cannot {action} {}: {source}", path.display()),
+        StoreError::Log(damage) => format!(
+            "{}: {} at byte {}",
+            damage.path.display(),
+            damage.problem,
+            damage.offset
+        ),
+        StoreError::Record {
+            path, offset, source, ..
+        } => format!("{}: {source}, in the record at byte {offset}", path.display()),
+        StoreError::Locked { path } => format!("{} is held by another process", path.display()),
+        other => other.to_string(),
+    }
+}

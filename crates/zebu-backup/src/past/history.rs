@@ -1,0 +1,216 @@
+//! Lists the changes of a node or a subtree.
+//!
+//! The log alone is enough, so the list reaches back beyond the oldest snapshot. The one exception is the end of a
+//! session, whose transaction need not name the ephemeral nodes that it deletes.
+
+use std::collections::{BTreeSet, HashMap};
+use std::ops::{ControlFlow, RangeInclusive};
+
+use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnHeader};
+use zebu_proto::{AclList, Owner, SessionId, Value, WallMillis, Zxid};
+
+use super::Warning;
+use super::files::{Files, Report, Scanned, before};
+
+/// Which changes to list.
+#[derive(Clone, Debug)]
+pub struct Query {
+    /// A valid path.
+    pub path: String,
+    /// Whether the nodes below `path` are included.
+    pub has_descendants: bool,
+    /// The times of the changes.
+    pub times: RangeInclusive<WallMillis>,
+}
+
+impl Query {
+    fn matches(&self, path: &str) -> bool {
+        let rest = path.strip_prefix(&self.path);
+        rest.is_some_and(|rest| rest.is_empty() || self.has_descendants && (self.path == "/" || rest.starts_with('/')))
+    }
+}
+
+/// An entry of a history.
+#[derive(Debug)]
+pub enum Listed<'a> {
+    /// The first transaction that was read. Nothing is known about earlier ones.
+    Start(&'a TxnHeader),
+    /// A node was changed.
+    Change(Change<'a>),
+    /// Changes may be missing here.
+    Warning(Warning),
+}
+
+/// A change of one node. The changes of a multi, or of a session's end, have the same header.
+#[derive(Debug)]
+pub struct Change<'a> {
+    /// Time, zxid and session.
+    pub header: &'a TxnHeader,
+    /// The node.
+    pub path: &'a str,
+    /// What happened.
+    pub kind: ChangeKind<'a>,
+}
+
+impl Change<'_> {
+    /// Returns the last moment without this change.
+    #[must_use]
+    pub const fn before(&self) -> Zxid {
+        before(self.header.zxid)
+    }
+}
+
+/// What happened to a node.
+#[derive(Clone, Copy, Debug)]
+pub enum ChangeKind<'a> {
+    /// The node was created.
+    Created(&'a Value, &'a AclList, Owner),
+    /// The data was set, and has this version.
+    Data(&'a Value, i32),
+    /// The ACL was set, and has this version.
+    Acl(&'a AclList, i32),
+    /// A client deleted the node.
+    Deleted,
+    /// The node was deleted because its session was closed or expired.
+    SessionEnded,
+    /// The leader deleted an empty container, or a node whose TTL was over.
+    Expired,
+}
+
+/// A listing in progress.
+pub(super) struct History<'a, V> {
+    query: &'a Query,
+    visit: V,
+    has_started: bool,
+    /// The matching ephemeral nodes by path, and the same nodes by session.
+    owners: HashMap<String, SessionId>,
+    ephemerals: HashMap<SessionId, BTreeSet<String>>,
+    /// Whether those maps also have the nodes from before the transactions that were read.
+    knows_all_ephemerals: bool,
+}
+
+impl<'a, B, V: FnMut(Listed<'_>) -> ControlFlow<B>> History<'a, V> {
+    pub(super) fn new(query: &'a Query, visit: V) -> Self {
+        Self {
+            query,
+            visit,
+            has_started: false,
+            owners: HashMap::new(),
+            ephemerals: HashMap::new(),
+            knows_all_ephemerals: false,
+        }
+    }
+
+    /// Lists a break in the log.
+    pub(super) fn warn(&mut self, warning: Warning) -> ControlFlow<B> {
+        self.owners.clear();
+        self.ephemerals.clear();
+        self.knows_all_ephemerals = false;
+        (self.visit)(Listed::Warning(warning))
+    }
+
+    /// Lists the changes in `files` up to the transaction `last`.
+    pub(super) fn list(&mut self, files: &Files, last: Zxid, report: Report<'_>) -> ControlFlow<B> {
+        let mut tried = None;
+        files.scan(files.logs_around(&self.query.times), report, |found| match found {
+            Scanned::Break(warning) => self.warn(warning),
+            Scanned::Txn(record) if record.header.zxid > last => ControlFlow::Continue(()),
+            Scanned::Txn(record) => {
+                if !std::mem::replace(&mut self.has_started, true) {
+                    (self.visit)(Listed::Start(&record.header))?;
+                }
+                if !self.knows_all_ephemerals && matches!(record.txn, Txn::CloseSession { paths: None }) {
+                    let snapshot = files.snapshots.iter().find(|file| file.zxid < record.header.zxid);
+                    if std::mem::replace(&mut tried, snapshot) != snapshot {
+                        self.load_ephemerals(files, before(record.header.zxid), report);
+                    }
+                }
+                self.txn(&record.header, &record.txn)
+            }
+        })
+    }
+
+    fn load_ephemerals(&mut self, files: &Files, zxid: Zxid, report: Report<'_>) {
+        // If no snapshot leads to this moment, the nodes that were created in the log are all that can be known.
+        let Ok(loaded) = files.load(Some(zxid), report) else {
+            return;
+        };
+        for session in loaded.tree.ephemeral_owners() {
+            for path in loaded.tree.ephemerals(session) {
+                self.remember(&path, session);
+            }
+        }
+        self.knows_all_ephemerals = true;
+    }
+
+    fn remember(&mut self, path: &str, session: SessionId) {
+        if self.query.matches(path) {
+            self.owners.insert(path.into(), session);
+            self.ephemerals.entry(session).or_default().insert(path.into());
+        }
+    }
+
+    fn txn(&mut self, header: &TxnHeader, txn: &Txn) -> ControlFlow<B> {
+        match txn {
+            Txn::Create(create) => {
+                let owner = owner(create, header.session);
+                if let Owner::Session(session) = owner {
+                    self.remember(&create.path, session);
+                }
+                self.change(
+                    header,
+                    &create.path,
+                    ChangeKind::Created(&create.data, &create.acl, owner),
+                )
+            }
+            Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
+                self.change(header, path, ChangeKind::Data(data, *version))
+            }
+            Txn::SetAcl { path, acl, version } => self.change(header, path, ChangeKind::Acl(acl, *version)),
+            Txn::Delete { path } => {
+                if let Some(paths) = self
+                    .owners
+                    .remove(path)
+                    .and_then(|owner| self.ephemerals.get_mut(&owner))
+                {
+                    paths.remove(path);
+                }
+                self.change(header, path, ChangeKind::Deleted)
+            }
+            Txn::DeleteContainer { path } => self.change(header, path, ChangeKind::Expired),
+            Txn::CloseSession { paths } => {
+                let mut deleted = self.ephemerals.remove(&header.session).unwrap_or_default();
+                deleted.extend(paths.iter().flatten().cloned());
+                deleted.iter().try_for_each(|path| {
+                    self.owners.remove(path);
+                    self.change(header, path, ChangeKind::SessionEnded)
+                })
+            }
+            // A multi that failed is logged with the operations before the failure, but changes nothing.
+            Txn::Multi(parts) if !parts.iter().any(|part| matches!(part, Txn::Error { .. })) => {
+                parts.iter().try_for_each(|part| self.txn(header, part))
+            }
+            Txn::Multi(_) | Txn::Check { .. } | Txn::CreateSession { .. } | Txn::Error { .. } => {
+                ControlFlow::Continue(())
+            }
+        }
+    }
+
+    fn change(&mut self, header: &TxnHeader, path: &str, kind: ChangeKind<'_>) -> ControlFlow<B> {
+        if self.query.matches(path) && self.query.times.contains(&header.time) {
+            (self.visit)(Listed::Change(Change { header, path, kind }))?;
+        }
+        ControlFlow::Continue(())
+    }
+}
+
+const fn owner(create: &CreateTxn, session: SessionId) -> Owner {
+    match create.kind {
+        CreateTxnKind::Create { ephemeral: true } | CreateTxnKind::Create2 { ephemeral: true } => {
+            Owner::Session(session)
+        }
+        CreateTxnKind::Create { .. } | CreateTxnKind::Create2 { .. } => Owner::None,
+        CreateTxnKind::Container => Owner::Container,
+        CreateTxnKind::Ttl { ttl_ms } => Owner::Ttl(ttl_ms),
+    }
+}
