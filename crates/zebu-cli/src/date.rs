@@ -1,7 +1,10 @@
-//! Formats times the way Java ZooKeeper's tools do.
+//! Reads times as people write them, and formats them.
 
-use jiff::Timestamp;
+use jiff::civil::{DateTime, Time};
+use jiff::fmt::temporal::{DateTimeParser, Pieces};
 use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp, ZonedDateTime};
+use zebu_proto::WallMillis;
 
 /// `Mon Nov 23 15:47:47 UTC 2026`, as in the output of `stat`.
 pub(crate) const WITH_WEEKDAY: &str = "%a %b %d %H:%M:%S %Z %Y";
@@ -19,9 +22,179 @@ pub(crate) fn date(ms: i64, zone: &TimeZone, format: &str) -> String {
     )
 }
 
+/// Formats a time as `2026-01-31 14:05:00.123 +01:00`, which [`parse`] reads back.
+pub(crate) fn moment(ms: i64, zone: &TimeZone) -> String {
+    date(ms, zone, "%F %T%.3f %:z")
+}
+
+/// Reads a time from the command line. Without a zone, it is this machine's local time.
+pub(crate) fn parse(text: &str) -> Result<WallMillis, String> {
+    parse_at(text, &ZonedDateTime::now()).map(|time| WallMillis(time.as_millisecond()))
+}
+
+fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    if let Some(time) = instant(&words.join(" ").to_lowercase(), now) {
+        return Ok(time);
+    }
+    let (civil, zone) = civil(&words, now).ok_or(
+        "expected a time such as '2026-01-31 14:05', '2026-01-31 14:05:30 UTC', '2026-01-31T14:05:30+01:00', 'yesterday 14:05' or '10m ago'",
+    )?;
+    let time = zone.to_ambiguous_timestamp(civil);
+    if time.is_ambiguous() {
+        return Err("a change of the clocks skips or repeats this time; add an offset such as +01:00".into());
+    }
+    time.unambiguous().map_err(|error| error.to_string())
+}
+
+/// Reads the spellings that need no zone: `now`, `10m ago`, and seconds or milliseconds since 1970.
+fn instant(text: &str, now: &ZonedDateTime) -> Option<Timestamp> {
+    if text.ends_with(" ago") {
+        return Some(now.checked_add(text.parse::<Span>().ok()?).ok()?.timestamp());
+    }
+    let digits = text.strip_prefix('@').unwrap_or(text);
+    match digits.len() {
+        10 => Timestamp::from_second(digits.parse().ok()?).ok(),
+        13 => Timestamp::from_millisecond(digits.parse().ok()?).ok(),
+        _ => (text == "now").then(|| now.timestamp()),
+    }
+}
+
+/// Reads a date, a time of day or both, with an optional zone.
+fn civil(words: &[&str], now: &ZonedDateTime) -> Option<(DateTime, TimeZone)> {
+    // The output of `stat` and of `date`.
+    if let [_, month, day, time, zone, year] = words {
+        let civil = DateTime::strptime("%b %d %T %Y", format!("{month} {day} {time} {year}")).ok()?;
+        return Some((civil, named_zone(zone, civil, now)?));
+    }
+    if let Some(civil) = without_zone(words, now) {
+        return Some((civil, now.time_zone().clone()));
+    }
+    let (name, rest) = words.split_last()?;
+    if let Some(civil) = without_zone(rest, now)
+        && let Some(zone) = named_zone(name, civil, now)
+    {
+        // "Today" may be another day in that zone.
+        return Some((without_zone(rest, &now.with_time_zone(zone.clone()))?, zone));
+    }
+    let text = words.join(" ");
+    let pieces = Pieces::parse(&text).ok()?;
+    let zone = pieces
+        .to_numeric_offset()
+        .map(TimeZone::fixed)
+        .or_else(|| pieces.to_time_zone().ok()?)?;
+    Some((pieces.date().to_datetime(pieces.time().unwrap_or_default()), zone))
+}
+
+fn without_zone(words: &[&str], now: &ZonedDateTime) -> Option<DateTime> {
+    let (date, time) = match words {
+        [day, time @ ..] if day.eq_ignore_ascii_case("today") => (now.date(), time),
+        [day, time @ ..] if day.eq_ignore_ascii_case("yesterday") => (now.date().yesterday().ok()?, time),
+        [time] if !time.contains('-') && time.contains(':') => (now.date(), words),
+        _ => {
+            let text = words.join(" ");
+            let pieces = Pieces::parse(&text).ok();
+            if let Some(pieces) = pieces {
+                let has_zone = pieces.offset().is_some() || pieces.time_zone_annotation().is_some();
+                return (!has_zone).then(|| pieces.date().to_datetime(pieces.time().unwrap_or_default()));
+            }
+            (
+                jiff::civil::Date::strptime("%F", words.first()?.replace('/', "-")).ok()?,
+                &words[1..],
+            )
+        }
+    };
+    let time = match time {
+        [] => Time::midnight(),
+        [time] => Time::strptime("%T%.f", time)
+            .or_else(|_| Time::strptime("%R", time))
+            .ok()?,
+        _ => return None,
+    };
+    Some(date.to_datetime(time))
+}
+
+/// Finds a zone by its offset, its name in the database, or the abbreviation that the local zone has at `civil`.
+fn named_zone(name: &str, civil: DateTime, now: &ZonedDateTime) -> Option<TimeZone> {
+    if ["UTC", "GMT", "Z"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
+        return Some(TimeZone::UTC);
+    }
+    // Other names are left out because they mislead: in POSIX, `UTC+1` is west of Greenwich.
+    if name.starts_with(['+', '-']) || name.contains('/') {
+        return DateTimeParser::new().parse_time_zone(name).ok();
+    }
+    let local = now.time_zone().to_ambiguous_timestamp(civil);
+    let mut offsets = [local.earlier(), local.later()]
+        .into_iter()
+        .flatten()
+        .map(|time| now.time_zone().to_offset_info(time));
+    Some(TimeZone::fixed(
+        offsets.find(|info| info.abbreviation() == name)?.offset(),
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn read(text: &str) -> Result<String, String> {
+        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let now: Timestamp = "2026-01-31T13:15:00Z".parse().unwrap();
+        parse_at(text, &now.to_zoned_datetime(zone)).map(|time| time.to_string())
+    }
+
+    #[test]
+    fn usual_spellings_of_a_time_are_read() {
+        for text in [
+            "2026-01-31 14:05",
+            " 2026-01-31\u{a0} 14:05:00\r",
+            "2026-01-31T14:05",
+            "2026/01/31 14:05",
+            "2026-01-31 14:05:00,000",
+            "2026-01-31T13:05:00Z",
+            "2026-01-31t13:05:00z",
+            "2026-01-31 15:05:00+02:00",
+            "2026-01-31 8:05 -0500",
+            "2026-01-31 13:05 UTC",
+            "2026-01-31 14:05 CET",
+            "Sat Jan 31 13:05:00 UTC 2026",
+            "14:05",
+            "13:05:00 utc",
+            "Today 14:05",
+            "10m ago",
+            "10 Minutes ago",
+            "9m 60s ago",
+            "@1769864700",
+            "1769864700000",
+            &moment(1_769_864_700_000, &TimeZone::UTC),
+        ] {
+            assert_eq!(read(text).as_deref(), Ok("2026-01-31T13:05:00Z"), "{text}");
+        }
+        assert_eq!(read("yesterday 14:15"), read("1 day ago"));
+        assert_eq!(read("2026-01-31").unwrap(), "2026-01-30T23:00:00Z");
+        assert_eq!(read("2026-10-25 02:30 CEST").unwrap(), "2026-10-25T00:30:00Z");
+    }
+
+    #[test]
+    fn unclear_times_are_refused() {
+        for text in [
+            "",
+            "10m",
+            "1405",
+            "ago",
+            "2026-02-30",
+            "01/02/2026",
+            "14:05+03:00",
+            "14:05 PST",
+            "14:05 UTC+1",
+            "19000 years ago",
+        ] {
+            assert!(read(text).is_err_and(|error| error.contains("10m ago")), "{text}");
+        }
+        for text in ["2026-10-25 02:30", "2026-03-29 02:30"] {
+            assert!(read(text).unwrap_err().contains("add an offset"), "{text}");
+        }
+    }
 
     #[test]
     fn dates_match_java() {

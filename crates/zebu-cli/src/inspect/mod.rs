@@ -15,9 +15,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use zebu_proto::Zxid;
 use zebu_store::records::{Records, RecordsError};
-use zebu_store::{Compression, LogDamage, LogFile, RealDisk, SnapshotFile, SnapshotProblem, StoreError};
+use zebu_store::{LogDamage, LogFile, RealDisk, SnapshotFile, SnapshotProblem, StoreError};
 
 use crate::exit_codes;
 pub(crate) use snapshot::is_undamaged;
@@ -137,20 +136,11 @@ impl FileKind {
         let file = File::open(path).map_err(at)?;
         let mut start = Vec::new();
         (&file).take(8).read_to_end(&mut start).map_err(at)?;
-        let compression = match &start[..] {
-            start if start.starts_with(Records::MAGIC) => return Ok(Self::Log),
-            start if start.starts_with(b"ZKSN") => Compression::None,
-            start if start.starts_with(b"\x1f\x8b") => Compression::Gz,
-            start if start.starts_with(b"\x82SNAPPY\0") => Compression::Snappy,
-            _ if LogFile::at(&RealDisk, path).is_ok() => return Ok(Self::Log),
-            _ => return Ok(Self::Snapshot(SnapshotFile::at(&RealDisk, path)?)),
-        };
-        Ok(Self::Snapshot(SnapshotFile {
-            zxid: SnapshotFile::at(&RealDisk, path).map_or(Zxid::ZERO, |named| named.zxid),
-            compression,
-            path: path.to_owned(),
-            len: file.metadata().map_err(at)?.len(),
-        }))
+        match SnapshotFile::detect(&RealDisk, path)? {
+            Some(snapshot) => Ok(Self::Snapshot(snapshot)),
+            None if start.starts_with(Records::MAGIC) || LogFile::at(&RealDisk, path).is_ok() => Ok(Self::Log),
+            None => Ok(Self::Snapshot(SnapshotFile::at(&RealDisk, path)?)),
+        }
     }
 
     /// Detects the file type, and returns an error unless the file is a snapshot. Used by the tools that accept only
@@ -168,7 +158,7 @@ impl FileKind {
 }
 
 /// Escapes control characters, so that text from clients cannot inject extra lines or terminal escape sequences.
-fn one_line(text: &str) -> String {
+pub(crate) fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         match c.is_control() {
