@@ -148,7 +148,7 @@ pub(crate) fn build(workspace: &Workspace) -> Result<()> {
 }
 
 /// Returns the program of each server.
-fn programs(text: &str, servers: usize) -> Result<Vec<Product>> {
+pub(crate) fn programs(text: &str, servers: usize) -> Result<Vec<Product>> {
     let named = [
         Product::Zebu,
         Product::Java(JavaVersion::Maven39),
