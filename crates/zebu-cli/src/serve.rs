@@ -1,5 +1,7 @@
 //! `zebu serve`: run a server.
 
+mod systemd;
+
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,6 +12,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
 use zebu_server::{ExitCode as ServerExit, Server};
 
+use self::systemd::Systemd;
 use crate::log::Log;
 use crate::options::Defines;
 
@@ -62,10 +65,11 @@ impl Serve {
                 return exit(ServerExit::UnexpectedError);
             }
         };
+        let systemd = Systemd::default();
         // Install the signal handlers first: when running as PID 1 in a container, the server only receives signals it
         // has handlers for.
-        let code = match handle_signals(log.clone(), self.source.clone()) {
-            Ok(started) => self.start(&started, &log),
+        let code = match handle_signals(log.clone(), self.source.clone(), systemd.clone()) {
+            Ok(started) => self.start(&started, &log, &systemd),
             Err(error) => {
                 tracing::error!("cannot install signal handlers: {error}");
                 exit(ServerExit::UnexpectedError)
@@ -75,7 +79,8 @@ impl Serve {
         code
     }
 
-    fn start(&self, started: &Started, log: &Log) -> ExitCode {
+    fn start(&self, started: &Started, log: &Log, systemd: &Systemd) -> ExitCode {
+        systemd.watch(started.clone());
         let config = match self.source.load() {
             Ok((config, notices)) => {
                 log.configure(&config.log);
@@ -98,7 +103,7 @@ impl Serve {
             Ok(server) => {
                 let server = started.get_or_init(|| server);
                 log_ports(ports, server);
-                self.serve(server)
+                self.serve(server, systemd)
             }
             Err(error) => {
                 tracing::error!("{error}");
@@ -107,7 +112,7 @@ impl Serve {
         }
     }
 
-    fn serve(&self, server: &Server) -> ExitCode {
+    fn serve(&self, server: &Server, systemd: &Systemd) -> ExitCode {
         if let Some(path) = &self.ready_file
             && let Err(error) = std::fs::write(path, format!("{}\n", server.client_address()))
         {
@@ -116,6 +121,7 @@ impl Serve {
             let _ = server.wait();
             return exit(ServerExit::UnexpectedError);
         }
+        systemd.ready();
         match server.wait() {
             Ok(()) => {
                 tracing::info!("stopped; sessions stay valid until they time out");
@@ -177,7 +183,7 @@ enum Request {
 ///
 /// On SIGHUP, the server reloads its log settings. However, if the signal arrives because the server's terminal has
 /// closed, the server stops.
-fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
+fn handle_signals(log: Log, source: ConfigSource, systemd: Systemd) -> std::io::Result<Started> {
     let started = Started::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let has_terminal = is_on_terminal() && !ignores_hangup();
@@ -212,11 +218,12 @@ fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
                         continue;
                     }
                     (Request::Reload, _) => {
-                        reload(&log, &source);
+                        reload(&log, &source, &systemd);
                         continue;
                     }
                     (Request::Stop, Some(server)) if !is_stopping => {
                         tracing::info!("stopping: finishing the requests that were accepted");
+                        systemd.stopping();
                         server.request_stop();
                         is_stopping = true;
                         continue;
@@ -236,16 +243,19 @@ fn handle_signals(log: Log, source: ConfigSource) -> std::io::Result<Started> {
 }
 
 /// Reads the log settings again. Uses a separate thread, because a stuck disk may block the read.
-fn reload(log: &Log, source: &ConfigSource) {
-    let (log, source) = (log.clone(), source.clone());
-    let started = std::thread::Builder::new().name("zebu-reload".into()).spawn(move || match source.load() {
+fn reload(log: &Log, source: &ConfigSource, systemd: &Systemd) {
+    let (log, source, systemd) = (log.clone(), source.clone(), systemd.clone());
+    let read = move || match source.load() {
         Ok((config, _)) => {
             log.configure(&config.log);
             let log_level = config.log.level.map(tracing::field::display);
             tracing::info!(log_level, log_format = ?config.log.format, "log.level and log.format were read again; other settings take effect after a restart");
         }
         Err(error) => tracing::error!("cannot reload the log settings; keeping the current ones: {error}"),
-    });
+    };
+    let started = std::thread::Builder::new()
+        .name("zebu-reload".into())
+        .spawn(move || systemd.reloading(read));
     if let Err(error) = started {
         tracing::error!("cannot reload the log settings; keeping the current ones: {error}");
     }

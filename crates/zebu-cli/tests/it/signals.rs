@@ -1,9 +1,10 @@
 //! Tests signal handling during and after server startup.
 
 use std::fs;
+use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
 
-use crate::serving::{Serving, end_of, log_with, serve, signal, terminate};
+use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, signal, terminate};
 
 #[test]
 fn signal_ends_a_server_that_is_still_starting() {
@@ -79,4 +80,46 @@ fn starting_server_logs_its_threads_on_sigquit() {
     assert_eq!(process.try_wait().unwrap(), None);
     terminate(&process);
     assert_eq!(end_of(&mut process).code(), Some(0));
+}
+
+/// Waits for a message to the service manager that has `field`. Fails if the server reports to be ready before that.
+fn notified(socket: &UnixDatagram, field: &str) {
+    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    let mut bytes = [0; 4096];
+    loop {
+        let count = match socket.recv(&mut bytes) {
+            Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
+            received => received.expect(field),
+        };
+        let message = String::from_utf8_lossy(&bytes[..count]);
+        if message.contains(field) {
+            return;
+        }
+        assert!(!message.contains("READY=1"), "ready before {field}");
+    }
+}
+
+#[test]
+fn systemd_is_told_of_load_start_reload_and_stop() {
+    let dir = tempfile::tempdir().unwrap();
+    let (config, address) = (dir.path().join("zoo.cfg"), dir.path().join("notify"));
+    let socket = UnixDatagram::bind(&address).unwrap();
+    assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
+    let mut command = serve();
+    command.arg(&config).env("NOTIFY_SOCKET", address).stderr(Stdio::null());
+    let starting = std::thread::spawn(|| Serving::start(command));
+    notified(&socket, "EXTEND_TIMEOUT_USEC=");
+    notified(&socket, "EXTEND_TIMEOUT_USEC=");
+    fs::write(&config, "").unwrap();
+    notified(&socket, "READY=1");
+    notified(&socket, "STATUS=standalone");
+    let server = starting.join().unwrap();
+
+    // A reload also ends if it fails.
+    fs::remove_file(&config).unwrap();
+    signal(server.id(), "HUP");
+    notified(&socket, "RELOADING=1\nMONOTONIC_USEC=");
+    notified(&socket, "READY=1");
+    assert_eq!(server.terminate().code(), Some(0));
+    notified(&socket, "STOPPING=1");
 }
