@@ -19,6 +19,21 @@ const VARIABLES: [&str; 5] = [
     "_JAVA_OPTIONS",
 ];
 
+/// Kafka's names in the file of `zookeeper-shell.sh -zk-tls-config-file`, and ZooKeeper's for the same settings.
+const KAFKA_NAMES: [(&str, &str); 11] = [
+    ("zookeeper.ssl.client.enable", "zookeeper.client.secure"),
+    ("zookeeper.ssl.keystore.location", "zookeeper.ssl.keyStore.location"),
+    ("zookeeper.ssl.keystore.password", "zookeeper.ssl.keyStore.password"),
+    ("zookeeper.ssl.keystore.type", "zookeeper.ssl.keyStore.type"),
+    ("zookeeper.ssl.truststore.location", "zookeeper.ssl.trustStore.location"),
+    ("zookeeper.ssl.truststore.password", "zookeeper.ssl.trustStore.password"),
+    ("zookeeper.ssl.truststore.type", "zookeeper.ssl.trustStore.type"),
+    ("zookeeper.ssl.enabled.protocols", "zookeeper.ssl.enabledProtocols"),
+    ("zookeeper.ssl.cipher.suites", "zookeeper.ssl.ciphersuites"),
+    ("zookeeper.ssl.crl.enable", "zookeeper.ssl.crl"),
+    ("zookeeper.ssl.ocsp.enable", "zookeeper.ssl.ocsp"),
+];
+
 /// Maximum size of a settings file.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -66,7 +81,8 @@ impl JavaProperties {
             place: place(error.line),
         })?;
         for pair in pairs {
-            self.add(&pair.key, &pair.value, place(pair.line));
+            let (name, value) = from_kafka(&pair.key, &pair.value);
+            self.add(name, value, place(pair.line));
         }
         Ok(())
     }
@@ -112,9 +128,32 @@ impl JavaProperties {
     }
 }
 
+/// Translates a setting of Kafka. Returns other settings unchanged.
+fn from_kafka<'a>(name: &'a str, value: &'a str) -> (&'a str, &'a str) {
+    if name == "zookeeper.ssl.endpoint.identification.algorithm" {
+        let checks_name = if value.trim().is_empty() { "false" } else { "true" };
+        return ("zookeeper.ssl.hostnameVerification", checks_name);
+    }
+    let known = KAFKA_NAMES.iter().find(|(kafka, _)| *kafka == name);
+    (known.map_or(name, |(_, zookeeper)| zookeeper), value)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn settings_file_may_have_the_names_of_kafka() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let text = "zookeeper.ssl.client.enable=true\nzookeeper.ssl.truststore.location=/ca.jks\n\
+                    zookeeper.ssl.endpoint.identification.algorithm=\n";
+        std::fs::write(&file, text).unwrap();
+        let mut java = JavaProperties::default();
+        java.add_file(file.path()).unwrap();
+        assert_eq!(java.get("zookeeper.client.secure"), Some("true"));
+        assert_eq!(java.get("zookeeper.ssl.trustStore.location"), Some("/ca.jks"));
+        assert_eq!(java.get("zookeeper.ssl.hostnameVerification"), Some("false"));
+    }
 
     #[test]
     fn settings_file_may_be_utf16() {
