@@ -1,9 +1,19 @@
 //! What all artifacts have in common: the version, the architectures and the files that they wrap.
 
-use std::path::PathBuf;
+use std::fs::File;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, bail};
+
+use crate::context::Context;
 
 /// The version of every artifact.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// The minor version of the oldest glibc that releases run on, and that Rust supports.
+pub(super) const GLIBC_MINOR: u32 = 17;
 
 /// A processor architecture for which zebu is released.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -23,6 +33,24 @@ impl Arch {
     } else {
         Self::Amd64
     };
+
+    /// Reads the architecture from the ELF header of a program.
+    pub(super) fn of(program: &Path) -> Result<Self> {
+        let mut header = [0; 20];
+        File::open(program)
+            .and_then(|mut file| file.read_exact(&mut header))
+            .with_context(|| format!("cannot read {}", program.display()))?;
+        match header {
+            [0x7f, b'E', b'L', b'F', .., 62, 0] => Ok(Self::Amd64),
+            [0x7f, b'E', b'L', b'F', .., 183, 0] => Ok(Self::Arm64),
+            _ => bail!("{} is not a Linux program for x86-64 or arm64", program.display()),
+        }
+    }
+
+    /// Returns Rust's name of the target.
+    pub(super) fn target(self) -> String {
+        format!("{}-unknown-linux-gnu", self.machine())
+    }
 
     /// Returns the name that Debian and images use.
     pub fn debian(self) -> &'static str {
@@ -54,5 +82,19 @@ impl Binary {
     /// Returns the path of `zebu` itself.
     pub fn program(&self) -> PathBuf {
         self.tree.join("bin/zebu")
+    }
+
+    /// Returns the minor version of the oldest glibc that runs the program. A given program may need a newer one than a
+    /// release does, and its packages must say so.
+    pub(super) fn glibc_minor(&self, context: &Context) -> Result<u32> {
+        let versions = context.run(
+            Command::new("readelf")
+                .arg("--version-info")
+                .arg(self.program())
+                .env("LC_ALL", "C"),
+        )?;
+        let needed = versions.split("Name: GLIBC_2.").skip(1);
+        let minors = needed.filter_map(|rest| rest.split([' ', '.']).next()?.parse().ok());
+        Ok(minors.fold(GLIBC_MINOR, u32::max))
     }
 }

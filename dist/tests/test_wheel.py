@@ -1,0 +1,86 @@
+"""Tests the installed wheel."""
+
+import signal
+import socket
+import subprocess
+import sys
+import time
+from contextlib import contextmanager
+
+import pytest
+import zebu
+from kazoo.client import KazooClient
+
+pytest_plugins = ["pytester"]
+
+
+@contextmanager
+def connect(servers):
+    client = KazooClient(servers.hosts, timeout=60)
+    client.start(60)
+    try:
+        yield client
+    finally:
+        client.stop()
+        client.close()
+
+
+def test_server_keeps_port_and_data_after_a_kill(zebu_server):
+    with connect(zebu_server) as client:
+        client.create("/a", b"kept")
+    zebu_server.kill()
+    assert zebu_server.mode() is None
+    zebu_server.start()
+    with connect(zebu_server) as client:
+        assert client.get("/a")[0] == b"kept"
+
+
+def test_ensemble_outlives_its_leader(zebu_ensemble):
+    with connect(zebu_ensemble) as client:
+        client.create("/a", b"kept")
+    first = zebu_ensemble.leader()
+    first.kill()
+    assert zebu_ensemble.leader() is not first
+    zebu_ensemble.start()
+    with connect(first) as client:
+        assert client.get("/a")[0] == b"kept"
+
+
+@pytest.mark.zebu(size=1, settings={"maxClientCnxns": 7})
+def test_marker_sets_size_and_settings(zebu_ensemble):
+    assert len(zebu_ensemble.servers) == 1
+    with connect(zebu_ensemble) as client:
+        assert "maxClientCnxns=7" in client.command(b"conf")
+
+
+def test_odd_value_stays_a_value(tmp_path):
+    folder = tmp_path / "grün 'a' \"b\"\ntickTime=x"
+    with zebu.Server({"dataDir": folder}):
+        assert (folder / "version-2").is_dir()
+
+
+def test_invalid_setting_is_named_and_nothing_is_left():
+    server = zebu.Server({"tickTime": "soon"})
+    with pytest.raises(zebu.ServerError, match="(?s)code 2.*tickTime"), server:
+        pass
+    assert not server.directory.exists()
+
+
+def test_failed_test_shows_the_log(pytester):
+    pytester.makepyfile("def test_fails(zebu_server): assert False")
+    pytester.runpytest_subprocess().stdout.fnmatch_lines(["*Captured zebu call*", "*binding to port*"])
+
+
+def test_server_ends_when_python_is_killed(tmp_path, monkeypatch):
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    code = "import os, zebu; s = zebu.Server(); s.start(); print(s.port, flush=True); os.kill(os.getpid(), 9)"
+    python = subprocess.run([sys.executable, "-c", code], capture_output=True, check=False)
+    assert python.returncode == -signal.SIGKILL
+    with pytest.raises(ConnectionError):
+        for _ in range(600):
+            socket.create_connection(("127.0.0.1", int(python.stdout))).close()
+            time.sleep(0.1)
+
+
+def test_module_runs_the_command():
+    assert b"ZooKeeper" in subprocess.check_output([sys.executable, "-m", "zebu", "--version"])
