@@ -34,6 +34,30 @@ impl Config {
         draft.sort_notices();
         Ok((draft.config, draft.notices))
     }
+
+    /// Loads what a backup needs from a server's configuration: the directories, the members, and TLS and SASL between
+    /// them. The backup may run on a machine that has no `myid` and none of the server's addresses.
+    ///
+    /// # Errors
+    /// If a file cannot be read, or a value is invalid.
+    pub fn load_for_backup(path: &Path, properties: &SystemProperties) -> Result<Self, ConfigError> {
+        let mut reading = Reading::begin(Some(path), properties)?;
+        if let Some(error) = reading.apply().into_iter().next() {
+            return Err(error);
+        }
+        let (draft, settings) = (&mut reading.draft, &reading.settings);
+        let directories = draft.finish_directories(settings, reading.file.as_ref());
+        draft.finish_derived(settings);
+        draft.finish_membership(settings)?;
+        if !draft.config.is_distributed() {
+            directories?;
+        }
+        // Where the id is known, the names in certificates are checked as strictly as by that server.
+        let _ = draft.finish_server_id(settings);
+        draft.finish_protection(settings)?;
+        reading.locate_jaas_file();
+        Ok(reading.draft.config)
+    }
 }
 
 /// Reads and validates the configuration, but skips the final security checks in `check_protection`, such as whether
@@ -114,6 +138,11 @@ impl Reading {
     pub(crate) fn finish(&mut self) -> Result<(), ConfigError> {
         self.draft.finish(&self.settings, self.file.as_ref())?;
         self.draft.sort_notices();
+        self.locate_jaas_file();
+        Ok(())
+    }
+
+    fn locate_jaas_file(&mut self) {
         let sasl = &mut self.draft.config.sasl;
         if let Some(setting) = self.settings.get("java.security.auth.login.config")
             && sasl.jaas_file.is_some()
@@ -123,7 +152,6 @@ impl Reading {
         if sasl.jaas_file.is_none() {
             sasl.properties.clear();
         }
-        Ok(())
     }
 }
 
