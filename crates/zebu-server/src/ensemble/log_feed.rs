@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
+use zebu_link::callers::BACKUP_SIDS;
 use zebu_zab::{LogPart, LogRead, Proposal};
 
 use crate::base::activity::{self, Activity};
@@ -47,7 +48,12 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead) -> Option<LogPart>
         if !read.may_be_declined {
             return store.log_rest_reader(read.after, read.until);
         }
-        let bytes_max = store.log_part_bytes_max(shared.config.ensemble.snapshot_size_factor)?;
+        let factor = shared.config.ensemble.snapshot_size_factor;
+        // Deviation: a backup gets the log even where the tree is smaller, because the tree leaves a gap in its history.
+        let bytes_max = match factor >= 0.0 && link.sid().is_some_and(|sid| BACKUP_SIDS.contains(&sid)) {
+            true => u64::MAX,
+            false => store.log_part_bytes_max(factor)?,
+        };
         store.log_part_reader(read.after, read.until, bytes_max)
     });
     let portion = portion.unwrap_or_else(|error| {
