@@ -3,3 +3,4 @@
 pub mod archive;
 pub mod past;
 pub mod save;
+pub mod verify;

@@ -1,1 +1,79 @@
 //! Takes backups of a running server or ensemble.
+//!
+//! Two threads share the work, so that the store's speed never reaches the servers. The `feed` receives committed
+//! transactions, as an `observer` or from a `standalone` server's files. The `recorder` applies them to a tree of its
+//! own, and writes them to the target.
+
+mod feed;
+mod metrics;
+mod observer;
+mod origin;
+mod recorder;
+mod standalone;
+mod synchronization;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use zebu_config::Config;
+use zebu_link::protection::SetupError;
+
+pub use self::metrics::Metrics;
+use self::recorder::Recorder;
+use crate::archive::{ArchiveError, Part, Target};
+
+/// A backup to take.
+pub struct Save {
+    /// The configuration of a server.
+    pub config: Arc<Config>,
+    /// Where the backup goes.
+    pub target: Target,
+    /// Whether to keep storing transactions until `stop` is set.
+    pub follows: bool,
+    /// How far back moments stay restorable. `None` keeps everything.
+    pub keep: Option<Duration>,
+    /// Age of a part after which the next transaction begins a new one.
+    pub snapshot_every: Duration,
+    /// Set this flag to store what was received, and return.
+    pub stop: Arc<AtomicBool>,
+    /// Shows the state of the work.
+    pub metrics: Arc<Metrics>,
+}
+
+impl Save {
+    /// Takes the backup, and returns its newest part. A backup that follows waits for servers and stores that fail.
+    ///
+    /// # Errors
+    /// If the target is unusable, or belongs to another writer or another ensemble.
+    pub fn run(&self) -> Result<Part, SaveError> {
+        Recorder::new(self)?.run()
+    }
+}
+
+/// Why a backup has ended.
+#[derive(Debug, thiserror::Error)]
+#[allow(missing_docs, reason = "the messages explain the variants and their fields")]
+#[non_exhaustive]
+pub enum SaveError {
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
+    #[error(transparent)]
+    Setup(#[from] SetupError),
+    #[error("{0}")]
+    Source(String),
+    #[error(
+        "{target} has the backup of another ensemble, or the servers' data was wiped or set back: {why}. Nothing was overwritten; save to a new target"
+    )]
+    OtherEnsemble { target: Target, why: String },
+    #[error("stopped before anything was saved")]
+    Stopped,
+}
+
+/// Maximum length of a transaction or a node. The servers' `jute.maxbuffer` is often unknown on the backup's machine.
+/// Memory is allocated only for bytes that have arrived.
+const RECORD_BYTES_MAX: usize = 1 << 30;
+
+fn now_ms() -> i64 {
+    jiff::Timestamp::now().as_millisecond()
+}

@@ -1,0 +1,137 @@
+//! Reads from the data directory of a standalone server, which may be running. Nothing there is changed or locked.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::DirEntryExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use zebu_config::Config;
+use zebu_proto::Zxid;
+use zebu_store::{LogTail, RealDisk};
+
+use super::feed::{Batch, Ended, Event, Outlet};
+use super::synchronization::OTHER_HISTORY;
+use super::{RECORD_BYTES_MAX, now_ms};
+use crate::past::{Doubt, Moment, Progress, Source};
+
+const POLL: Duration = Duration::from_millis(200);
+const BATCH_BYTES: usize = 1 << 20;
+
+/// Follows the server's log until it cannot be continued.
+pub(super) fn follow(config: &Config, outlet: &mut Outlet) -> Result<Infallible, Ended> {
+    let (snapshot_dir, log_dir) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
+    let mut snapshots = numbered(&snapshot_dir, "snapshot.")?;
+    let tail_after = |zxid| LogTail::new(Arc::new(RealDisk), &log_dir, zxid, RECORD_BYTES_MAX);
+    let (last, mut tail) = match outlet
+        .position
+        .and_then(|position| Some((position, position.before()?)))
+    {
+        Some((position, before)) => {
+            let mut tail = tail_after(before);
+            match tail.next() {
+                Ok(Some(record)) if position.is_at(record.body) => (record.zxid, tail),
+                _ => return Err(outlet.start_over(OTHER_HISTORY)),
+            }
+        }
+        None => load(config, &log_dir, outlet).map(|zxid| (zxid, tail_after(zxid)))?,
+    };
+    let mut batch = Batch::after(last);
+    loop {
+        let time_ms = now_ms();
+        let before = std::mem::replace(&mut snapshots, numbered(&snapshot_dir, "snapshot.")?);
+        if !before.is_empty() && before.is_disjoint(&snapshots) {
+            return Err("the server's files were replaced".into());
+        }
+        while batch.bytes < BATCH_BYTES
+            && let Some(record) = tail.next().map_err(|error| outlet.start_over(error))?
+        {
+            if record.zxid != batch.last.next() {
+                return Err(outlet.start_over("the server's log continues in another epoch"));
+            }
+            batch.push(record.zxid, record.body.to_vec());
+        }
+        let is_caught_up = batch.bytes < BATCH_BYTES;
+        if batch.bytes > 0 {
+            sync_log(&log_dir)?;
+            outlet.send_batch(&mut batch)?;
+        }
+        if is_caught_up {
+            if snapshots.last().is_some_and(|(zxid, _)| *zxid > batch.last) {
+                return Err(outlet.start_over("the server has a snapshot that its log does not lead to"));
+            }
+            outlet.send(Event::Current(time_ms))?;
+            std::thread::sleep(POLL);
+        }
+    }
+}
+
+/// Queues the newest tree, and returns its zxid.
+fn load(config: &Config, log_dir: &Path, outlet: &mut Outlet) -> Result<Zxid, Ended> {
+    let (began_ms, metrics) = (now_ms(), outlet.metrics.clone());
+    let source = Source::of_path(&config.data_dir, Some(&config.data_log_dir))?;
+    let source = source.with_progress(move |(Progress::Read(bytes) | Progress::Fetched(bytes))| {
+        metrics.tree_bytes_read.fetch_add(bytes, Relaxed);
+    });
+    let loaded = source.load(Moment::Latest)?;
+    match loaded.doubt {
+        // The server runs on such data too.
+        Some(doubt @ Doubt::Digest(_)) => tracing::warn!("{doubt}"),
+        Some(doubt) => return Err(doubt.into()),
+        None => {}
+    }
+    for warning in &loaded.warnings {
+        tracing::warn!("{warning}");
+    }
+    sync_log(log_dir)?;
+    let zxid = loaded.tree.last_zxid();
+    outlet.send(Event::Tree(
+        Box::new(loaded.tree),
+        loaded.time.map_or(began_ms, |time| time.0.max(began_ms)),
+    ))?;
+    Ok(zxid)
+}
+
+/// Makes what was read durable, and so committed. The server may not have synced it yet, and would give its zxids to
+/// other transactions after a power failure.
+fn sync_log(dir: &Path) -> Result<(), Ended> {
+    let Some((first, _)) = numbered(dir, "log.")?.pop_last() else {
+        return Ok(());
+    };
+    let path = dir.join(format!("log.{:x}", first.0));
+    match File::open(&path).and_then(|file| file.sync_data()) {
+        Err(error)
+            if !matches!(
+                error.kind(),
+                io::ErrorKind::ReadOnlyFilesystem | io::ErrorKind::InvalidInput
+            ) =>
+        {
+            Err(format!("cannot sync {}: {error}", path.display()).into())
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns the zxids and inodes of the files whose names begin with `prefix`.
+fn numbered(dir: &Path, prefix: &str) -> Result<BTreeSet<(Zxid, u64)>, Ended> {
+    let entries = fs::read_dir(dir).map_err(|error| {
+        format!(
+            "cannot read {}: {error}; the backup of a standalone server must run on its machine, as its user",
+            dir.display()
+        )
+    })?;
+    let files = entries.flatten().filter_map(|entry| {
+        let name = entry.file_name();
+        let number = name
+            .to_str()?
+            .strip_prefix(prefix)?
+            .trim_end_matches(".gz")
+            .trim_end_matches(".snappy");
+        Some((Zxid(i64::from_str_radix(number, 16).ok()?), entry.ino()))
+    });
+    Ok(files.collect())
+}
