@@ -18,7 +18,7 @@ mod figures;
 mod live;
 mod logs;
 mod matrix;
-mod protection;
+pub(crate) mod protection;
 pub mod reconfiguration;
 mod strangers;
 mod switching;

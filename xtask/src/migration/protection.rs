@@ -25,16 +25,16 @@ const SERVICE: &str = "zkquorum";
 
 /// Whether the connections between members use TLS and SASL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Protection {
+pub(crate) struct Protection {
     /// Whether all server-to-server ports use mutual TLS.
-    pub(super) tls: bool,
+    pub(crate) tls: bool,
     /// How members must authenticate.
-    pub(super) sasl: Sasl,
+    pub(crate) sasl: Sasl,
 }
 
 /// How the members of an ensemble authenticate to each other.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Sasl {
+pub(crate) enum Sasl {
     /// No authentication.
     #[default]
     No,
@@ -64,7 +64,7 @@ impl Protection {
     ///
     /// # Errors
     /// When a file cannot be written, or the KDC does not start.
-    pub(super) fn add_to(self, setup: &mut Setup, places: &[Place], dir: &Path) -> Result<Option<Kdc>> {
+    pub(crate) fn add_to(self, setup: &mut Setup, places: &[Place], dir: &Path) -> Result<Option<Kdc>> {
         if self.tls {
             let (key_store, trust_store) = certificates()?;
             setup.lines.extend([
