@@ -57,7 +57,7 @@ fn continues_subject(entry: &str, part: &str) -> bool {
     entry.starts_with("x509:") && parse_entry(entry).is_err() && (entry.ends_with('\\') || is_attribute())
 }
 
-fn parse_entry(entry: &str) -> Result<Acl, AclError> {
+pub(super) fn parse_entry(entry: &str) -> Result<Acl, AclError> {
     let form = || AclError::Form(entry.into());
     let (scheme, rest) = entry.split_once(':').ok_or_else(form)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(form)?;

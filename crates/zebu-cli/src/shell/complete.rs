@@ -64,7 +64,7 @@ fn words_for(spec: Option<&Spec>, before: &[Word], prefix: &str) -> Vec<Candidat
     let Some(spec) = spec else { return Vec::new() };
     let due = before.iter().filter(|word| !word.text.starts_with('-')).count();
     match spec.arguments.get(due).map(|argument| argument.name) {
-        Some("path") if prefix.is_empty() => vec![word("/", "")],
+        Some("path" | "target") if prefix.is_empty() => vec![word("/", "")],
         Some("command") => commands(prefix),
         Some("on|off") => ["on", "off"]
             .into_iter()

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use zebu_client::{Client, ClientConfig, ClientError, Event, Protection, Servers, SessionState};
+use zebu_client::{Client, ClientConfig, ClientError, Event, FrozenTree, Protection, Servers, SessionState};
+use zebu_proto::Secret;
 
 use super::error::ShellError;
 use super::events::state_name;
@@ -16,7 +17,7 @@ const HISTORY_MAX: usize = 1000;
 const HISTORY_SHOWN: usize = 11;
 
 /// Settings for every session of a shell.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(crate) struct Settings {
     /// Requested session timeout.
     pub(crate) timeout: Duration,
@@ -28,6 +29,10 @@ pub(crate) struct Settings {
     pub(crate) wait_for_connection: bool,
     /// TLS and SASL settings.
     pub(crate) protection: Protection,
+    /// `USER:PASSWORD` for the scheme `digest`.
+    pub(crate) digest: Option<Secret>,
+    /// A tree of the past that takes the place of the servers, and its name in the prompt.
+    pub(crate) frozen: Option<(Arc<dyn FrozenTree>, String)>,
 }
 
 /// Shows an event to the user. Called on the session's thread.
@@ -35,6 +40,8 @@ pub(crate) type Announce = Arc<dyn Fn(&Event, &Chroot) + Send + Sync>;
 
 /// The state of a shell.
 pub(crate) struct Context {
+    /// Whether commands may read standard input. They may not if the commands themselves come from there.
+    pub(crate) has_input: bool,
     settings: Settings,
     servers: Servers,
     chroot: Chroot,
@@ -57,6 +64,7 @@ impl Context {
     pub(crate) fn open(settings: Settings, servers: Servers, announce: Announce) -> Result<Self, ShellError> {
         let wait = settings.wait_for_connection.then_some(settings.timeout);
         let mut context = Self {
+            has_input: false,
             settings,
             chroot: Chroot::new(servers.chroot.clone()),
             servers,
@@ -75,6 +83,9 @@ impl Context {
     }
 
     fn start(&mut self) -> Result<&Client, ShellError> {
+        if let Some((tree, _)) = &self.settings.frozen {
+            return Ok(self.client.insert(Client::frozen(tree.clone())));
+        }
         let config = ClientConfig {
             servers: self.servers.servers.clone(),
             timeout: self.settings.timeout,
@@ -89,6 +100,12 @@ impl Context {
             }
         })
         .map_err(ShellError::Session)?;
+        if self.settings.wait_for_connection && self.settings.digest.is_some() {
+            wait_for_connection(&client, self.settings.timeout)?;
+        }
+        if let Some(digest) = &self.settings.digest {
+            client.add_auth("digest", digest.reveal().as_bytes())?;
+        }
         self.is_greeted = false;
         Ok(self.client.insert(client))
     }
@@ -119,6 +136,7 @@ impl Context {
         if let Some(servers) = servers {
             self.chroot = Chroot::new(servers.chroot.clone());
             self.servers = servers;
+            self.settings.frozen = None;
         }
         let client = self.start()?;
         client.wait_connected()?;
@@ -148,6 +166,10 @@ impl Context {
         &self.servers
     }
 
+    pub(crate) const fn is_frozen(&self) -> bool {
+        self.settings.frozen.is_some()
+    }
+
     pub(crate) fn is_connected(&self) -> bool {
         self.client.as_ref().is_some_and(|client| {
             matches!(
@@ -168,6 +190,9 @@ impl Context {
 
     /// Returns the prompt in zkCli's format: the servers, the state and the number of the next command.
     pub(crate) fn prompt(&self) -> String {
+        if let Some((_, name)) = &self.settings.frozen {
+            return format!("[zk: {name} {}] ", self.next_number());
+        }
         let state = self
             .client
             .as_ref()

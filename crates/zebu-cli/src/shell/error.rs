@@ -6,11 +6,13 @@
 use std::io;
 
 use thiserror::Error;
+use zebu_client::subtree::SubtreeError;
 use zebu_client::{ClientError, Loss};
 use zebu_proto::ErrorCode;
 
 use super::command::UsageError;
 use super::path::NodePath;
+use crate::exit_codes::Failure;
 use crate::protection::ProtectionError;
 
 /// Why a command failed.
@@ -76,6 +78,15 @@ pub(crate) enum ShellError {
         /// Number of unreadable nodes.
         count: usize,
     },
+    /// A subtree cannot be copied, moved, exported or imported.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+    /// The command would change or watch a tree of the past.
+    #[error("the tree of a past moment is read-only")]
+    Frozen,
+    /// The credentials or the tree that the options name cannot be loaded.
+    #[error("{}", .0.text)]
+    Options(Failure),
     /// TLS or SASL cannot be used with the given options and Java client settings.
     #[error(transparent)]
     Protection(#[from] ProtectionError),
@@ -96,6 +107,55 @@ pub(crate) enum ShellError {
     /// Results cannot be written.
     #[error("cannot write the output: {0}")]
     Output(#[from] io::Error),
+}
+
+/// Why a subtree cannot be copied, moved, exported or imported.
+#[derive(Debug, Error)]
+pub(crate) enum TransferError {
+    #[error(transparent)]
+    Subtree(SubtreeError),
+    #[error("Node already exists: {0}")]
+    Exists(String),
+    #[error("raising the sequence counters, above all that of {0}, creates and deletes {1} nodes; nothing was changed")]
+    Counters(String, u64),
+    #[error("import needs a file here, because standard input is a terminal or has the commands")]
+    NoInput,
+    #[error("cannot import {0}: {1}; nothing was changed")]
+    Import(String, String),
+    #[error("cannot write {0}: {1}")]
+    Export(String, io::Error),
+}
+
+impl TransferError {
+    const fn hint(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Exists(_) => {
+                "nothing was changed; -overwrite replaces data and ACLs, and cp or import with -keep adds only missing nodes"
+            }
+            Self::Counters(..) => {
+                "-counters raise does it anyway; with -counters leave, new sequential nodes may collide"
+            }
+            Self::NoInput => "import PATH FILE, or zebu shell import PATH < FILE",
+            Self::Subtree(SubtreeError::Masked(_)) => {
+                "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
+            }
+            Self::Subtree(SubtreeError::PartlyWritten(_) | SubtreeError::PartlyMoved(_)) => {
+                "the same command with -overwrite does the rest"
+            }
+            Self::Subtree(SubtreeError::Changed(_)) => "stop the clients that write there, and try again",
+            Self::Subtree(_) | Self::Import(..) | Self::Export(..) => return None,
+        })
+    }
+}
+
+impl From<SubtreeError> for ShellError {
+    fn from(error: SubtreeError) -> Self {
+        match error {
+            SubtreeError::Session(error) => error.into(),
+            SubtreeError::Read(path, error) => Self::on(error, Target::Read(path)),
+            error => TransferError::Subtree(error).into(),
+        }
+    }
 }
 
 /// What a request operates on: either a node or the session itself.
@@ -174,7 +234,12 @@ impl ShellError {
             Self::Client { error, .. } => error.code(),
             Self::PartlyDeleted { error, .. } => error.code(),
             Self::Denied { .. } => Some(ErrorCode::NoAuth),
-            Self::Usage { .. }
+            Self::Frozen => Some(ErrorCode::NotReadOnly),
+            Self::Transfer(TransferError::Exists(_)) => Some(ErrorCode::NodeExists),
+            Self::Transfer(TransferError::Subtree(SubtreeError::Write(_, error))) => error.code(),
+            Self::Transfer(_)
+            | Self::Options(_)
+            | Self::Usage { .. }
             | Self::NotConnected
             | Self::QuotaTarget(_)
             | Self::QuotaPlace(_)
@@ -198,9 +263,13 @@ impl ShellError {
             | Self::QuotaNested { path, .. }
             | Self::NoQuota(path)
             | Self::Undeletable(path)
+            | Self::Transfer(TransferError::Exists(path))
             | Self::Denied { first: path, .. } => Some(path),
             Self::PartlyDeleted { error, .. } => error.path(),
-            Self::Usage { .. }
+            Self::Transfer(_)
+            | Self::Frozen
+            | Self::Options(_)
+            | Self::Usage { .. }
             | Self::NotConnected
             | Self::Protection(_)
             | Self::File { .. }
@@ -226,7 +295,9 @@ impl ShellError {
                 "getAcl {first} shows who has permission; addauth presents credentials"
             )),
             Self::Protection(error) => error.hint().map(Into::into),
-            Self::File { .. } | Self::Input(_) | Self::Session(_) | Self::Output(_) => None,
+            Self::Transfer(error) => error.hint().map(Into::into),
+            Self::Frozen => Some("zebu restore --path brings nodes back; connect HOST:PORT opens a session".into()),
+            Self::Options(_) | Self::File { .. } | Self::Input(_) | Self::Session(_) | Self::Output(_) => None,
         }
     }
 }

@@ -38,7 +38,10 @@ pub(super) fn run(settings: Settings, servers: Servers, format: Format) -> Resul
         .build();
     let mut editor: Editor<Completion, DefaultHistory> = Editor::with_config(config).map_err(input_error)?;
     let printer = editor.create_external_printer().map_err(input_error)?;
-    println!("Connecting to {servers}. Type help for the commands, control-D to leave.");
+    if settings.frozen.is_none() {
+        print!("Connecting to {servers}. ");
+    }
+    println!("Type help for the commands, control-D to leave.");
     let context = Context::open(settings, servers, announce(format, printer))?;
     if let Err(error) = context.client()?.wait_connected() {
         report(&error.into(), format);

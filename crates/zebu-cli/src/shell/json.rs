@@ -14,8 +14,8 @@ use super::command::DataForm;
 use super::error::ShellError;
 use super::outcome::Outcome;
 
-/// Converts a result to JSON. The value is a complete document, except for [`Outcome::Path`] and [`Outcome::Warning`],
-/// which the caller combines with other results.
+/// Converts a result to JSON. The value is a complete document, except for [`Outcome::Path`], [`Outcome::Node`] and
+/// [`Outcome::Warning`], which the caller combines with other results.
 pub(crate) fn value(outcome: &Outcome) -> Value {
     match outcome {
         Outcome::Done | Outcome::Synced => json!({ "ok": true }),
@@ -23,6 +23,7 @@ pub(crate) fn value(outcome: &Outcome) -> Value {
             path, children, stat, ..
         } => json!({ "path": path, "children": children, "stat": stat_value(stat) }),
         Outcome::Path(path) => json!(path),
+        Outcome::Node { json, .. } | Outcome::Report { json, .. } => json.clone(),
         Outcome::Data {
             path, data, form, stat, ..
         } => data_value(path, data.as_deref(), *form, stat),

@@ -15,6 +15,7 @@ mod complete;
 mod context;
 mod error;
 mod events;
+mod export;
 mod follow;
 mod help;
 mod interactive;
@@ -26,9 +27,11 @@ mod run;
 mod sink;
 mod spec;
 mod subtree;
+mod survey;
 #[cfg(test)]
 mod tests;
 mod text;
+mod transfer;
 mod words;
 mod zk_cli;
 
@@ -44,6 +47,7 @@ use jiff::tz::TimeZone;
 use zebu_client::{Protection, Servers};
 
 use crate::exit_codes;
+use crate::options::AuthOptions;
 use crate::protection::{JavaProperties, ProtectionError, ProtectionOptions};
 use command::{Command, UsageError};
 use context::{Announce, Context, Settings};
@@ -63,6 +67,8 @@ use words::Word;
   zebu shell ls -R /                            one command
   zebu shell create /app 'hello world'
   zebu shell --json get /app | jq .stat.version
+  zebu shell tree /app                          also: find, du, cp, mv
+  zebu shell -s old:2181 export /app | zebu shell -s new:2181 import /app
   zebu shell addWatch /app                      print changes of /app and below, until interrupted
   zebu shell < commands.txt                     one command on each line
   zebu shell --zkcli < commands.txt             the same, with the exit code of the last command
@@ -106,6 +112,8 @@ pub(crate) struct Shell {
     /// A command and its arguments.
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
+    #[command(flatten)]
+    auth: AuthOptions,
     // Keep this field last. Otherwise, `--help` lists any options declared after it under the TLS and SASL heading.
     #[command(flatten)]
     protection: ProtectionOptions,
@@ -126,6 +134,9 @@ impl Shell {
             Err(error) => {
                 report(&error, format);
                 let is_refused = matches!(&error, ShellError::Protection(error) if error.is_refused_login());
+                if let ShellError::Options(failure) = &error {
+                    return ExitCode::from(failure.code);
+                }
                 // With `--zkcli`, do not use the special exit code for invalid arguments, because zkCli has none.
                 ExitCode::from(match is_ready || is_refused || format == Format::ZkCli {
                     true => zk_cli::exit_code(&error, format),
@@ -148,6 +159,8 @@ impl Shell {
             frame_bytes_max: usize::try_from(frame_bytes_max).unwrap_or(usize::MAX),
             wait_for_connection: self.wait_for_connection,
             protection: self.connect_with(&java)?,
+            digest: self.auth.digest().map_err(ShellError::Options)?,
+            frozen: None,
         };
         Ok((settings, servers))
     }
@@ -203,6 +216,7 @@ fn one_command(
         }
     };
     let mut context = Context::open(settings, servers, announce)?;
+    context.has_input = true;
     let mut out = output();
     let result = context.run_words(&words, &mut Sink::new(format, TimeZone::system(), &mut *out));
     zk_cli::leave(&mut context, format);

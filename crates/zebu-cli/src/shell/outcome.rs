@@ -1,5 +1,6 @@
 //! Command results, independent of the output format.
 
+use serde_json::Value;
 use zebu_proto::{Acl, SessionId, Stat};
 
 use super::command::DataForm;
@@ -19,6 +20,10 @@ pub(crate) enum Outcome {
     },
     /// One path in a recursive listing.
     Path(String),
+    /// One node of `tree`, in both formats.
+    Node { text: String, json: Value },
+    /// Figures about a subtree, in both formats.
+    Report { text: String, json: Value },
     /// A node's data. `None` means null.
     Data {
         path: String,

@@ -15,6 +15,8 @@ use super::path::{Chroot, NodePath};
 use super::quota::Quota;
 use super::sink::{Format, Sink};
 use super::subtree::{self, Visit};
+use super::survey;
+use super::transfer::Job;
 use super::words::{self, Word};
 
 /// The node that contains the ensemble's configuration. Its path is never relative to the chroot.
@@ -123,8 +125,12 @@ impl Context {
                 let nodes = Nodes {
                     client: self.client()?,
                     chroot: self.chroot(),
+                    has_input: self.has_input,
                 };
-                nodes.run(command, sink)?;
+                nodes.run(command, sink).map_err(|error| match error.code() {
+                    Some(ErrorCode::NotReadOnly) if self.is_frozen() => ShellError::Frozen,
+                    _ => error,
+                })?;
             }
         }
         Ok(Flow::Go)
@@ -135,6 +141,7 @@ impl Context {
 struct Nodes<'a> {
     client: &'a Client,
     chroot: &'a Chroot,
+    has_input: bool,
 }
 
 impl Nodes<'_> {
@@ -295,6 +302,18 @@ impl Nodes<'_> {
             Command::Sync { path } => {
                 self.client.sync(&self.chroot.full(&path)).reading(path.as_str())?;
                 Outcome::Synced
+            }
+            Command::Survey(survey) => {
+                return survey::run(self.client, self.chroot, &survey, sink).map_err(|error| self.retarget(error));
+            }
+            Command::Transfer(transfer) => {
+                let job = Job {
+                    client: self.client,
+                    chroot: self.chroot,
+                    transfer: &transfer,
+                    has_input: self.has_input,
+                };
+                return job.run(sink).map_err(|error| self.retarget(error));
             }
             Command::WhoAmI => Outcome::Identities(self.client.identities()?),
             // `Context::run` handles these commands.

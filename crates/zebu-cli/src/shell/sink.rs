@@ -27,6 +27,8 @@ pub(crate) struct Sink<'a> {
     out: &'a mut dyn Write,
     /// Paths from a recursive listing, collected as they arrive and printed as one JSON document when the command ends.
     paths: Option<Vec<Value>>,
+    /// The nodes of `tree`, collected in the same way. Text takes far less memory than a JSON object.
+    nodes: Vec<String>,
     warnings: Vec<Value>,
 }
 
@@ -37,12 +39,25 @@ impl<'a> Sink<'a> {
             zone,
             out,
             paths: None,
+            nodes: Vec::new(),
             warnings: Vec::new(),
         }
     }
 
     pub(crate) const fn format(&self) -> Format {
         self.format
+    }
+
+    /// Returns the output, for a result that is the same in all formats.
+    pub(crate) fn raw(&mut self) -> &mut dyn Write {
+        self.out
+    }
+
+    /// Makes a JSON document of the command's paths even if there are none.
+    pub(crate) fn expect_paths(&mut self) {
+        if self.format == Format::Json {
+            self.paths.get_or_insert_default();
+        }
     }
 
     /// Writes a result.
@@ -78,6 +93,10 @@ impl<'a> Sink<'a> {
                 self.paths.get_or_insert_default().push(path.as_str().into());
                 Ok(())
             }
+            Outcome::Node { json, .. } => {
+                self.nodes.push(json.to_string());
+                Ok(())
+            }
             Outcome::Warning(text) => {
                 self.warnings.push(text.as_str().into());
                 Ok(())
@@ -101,6 +120,13 @@ impl<'a> Sink<'a> {
     pub(crate) fn end(&mut self) -> io::Result<()> {
         if let Some(paths) = self.paths.take() {
             writeln!(self.out, "{}", serde_json::json!({ "paths": paths }))?;
+        }
+        if !self.nodes.is_empty() {
+            writeln!(
+                self.out,
+                r#"{{"nodes":[{}]}}"#,
+                std::mem::take(&mut self.nodes).join(",")
+            )?;
         }
         self.out.flush()
     }

@@ -1,6 +1,6 @@
 //! The table of all commands, with their options, arguments and help texts.
 //!
-//! Parsing, completion and help use this table. Commands and options have the same names as in zkCli.
+//! Parsing, completion and help use this table. zkCli's commands and options have the same names here.
 
 /// Description of a command.
 pub(crate) struct Spec {
@@ -22,18 +22,24 @@ pub(crate) enum Verb {
     Close,
     Config,
     Connect,
+    Cp,
     Create,
     Delete,
     DeleteAll,
     DelQuota,
+    Du,
+    Export,
+    Find,
     Get,
     GetAcl,
     GetAllChildrenNumber,
     GetEphemerals,
     Help,
     History,
+    Import,
     ListQuota,
     Ls,
+    Mv,
     PrintWatches,
     Quit,
     Reconfig,
@@ -44,6 +50,7 @@ pub(crate) enum Verb {
     SetQuota,
     Stat,
     Sync,
+    Tree,
     Version,
     WhoAmI,
 }
@@ -134,6 +141,14 @@ const fn optional(name: &'static str) -> Argument {
 
 const STAT: OptionSpec = flag("s", "also show the node's stat");
 const WATCH: OptionSpec = flag("w", "report the next change");
+const OVERWRITE: OptionSpec = flag("overwrite", "set the data and ACLs of nodes that already exist");
+const KEEP: OptionSpec = flag("keep", "leave nodes that already exist as they are, and add the others");
+const ACL: OptionSpec = valued("acl", "acl", "give all nodes this ACL instead of their own");
+const COUNTERS: OptionSpec = valued(
+    "counters",
+    "how",
+    "raise: new sequential nodes get higher numbers, however long that takes; leave: they may collide",
+);
 const PATH: &[Argument] = &[required("path")];
 
 /// All commands in alphabetical order.
@@ -181,6 +196,20 @@ pub(crate) const COMMANDS: &[Spec] = &[
         arguments: &[optional("host:port")],
         about: "open a new session, by default with the same servers",
         examples: &["connect localhost:2181", "connect zk1:2181,zk2:2181/app"],
+    },
+    Spec {
+        verb: Verb::Cp,
+        name: "cp",
+        options: &[
+            OVERWRITE,
+            KEEP,
+            ACL,
+            COUNTERS,
+            flag("r", "has no effect: the nodes below are always copied"),
+        ],
+        arguments: &[required("path"), required("target")],
+        about: "copy a node and all nodes below it to a new path, except ephemeral nodes",
+        examples: &["cp /app /app-test", "cp -overwrite /staging/config /live/config"],
     },
     Spec {
         verb: Verb::Create,
@@ -237,6 +266,38 @@ pub(crate) const COMMANDS: &[Spec] = &[
         examples: &["delquota /app", "delquota -N /app"],
     },
     Spec {
+        verb: Verb::Du,
+        name: "du",
+        options: &[
+            valued("d", "depth", "levels of subtrees to list, 1 by default"),
+            flag("h", "show KiB, MiB and GiB"),
+        ],
+        arguments: &[optional("path")],
+        about: "count the bytes of data and the nodes of subtrees",
+        examples: &["du /", "du -h -d 2 /app"],
+    },
+    Spec {
+        verb: Verb::Export,
+        name: "export",
+        options: &[ACL],
+        arguments: &[required("path"), optional("file")],
+        about: "write a subtree with data and ACLs to standard output or a new file",
+        examples: &["export /app", "export /app app.jsonl"],
+    },
+    Spec {
+        verb: Verb::Find,
+        name: "find",
+        options: &[
+            valued("name", "pattern", "the name matches this pattern with *, ? and [a-z]"),
+            valued("data", "regex", "the data contains a match of this regular expression"),
+            valued("type", "type", "ephemeral or persistent"),
+            valued("maxdepth", "n", "search only this many levels"),
+        ],
+        arguments: &[optional("path")],
+        about: "list the nodes of a subtree that meet all conditions",
+        examples: &["find /app -name 'lock-*'", "find / -type ephemeral -data 'db[12]:5432'"],
+    },
+    Spec {
         verb: Verb::Get,
         name: "get",
         options: &[
@@ -290,6 +351,14 @@ pub(crate) const COMMANDS: &[Spec] = &[
         examples: &[],
     },
     Spec {
+        verb: Verb::Import,
+        name: "import",
+        options: &[OVERWRITE, KEEP, ACL, COUNTERS],
+        arguments: &[optional("path"), optional("file")],
+        about: "create the nodes of an export from standard input or a file, at their old path or another",
+        examples: &["import app.jsonl", "import -overwrite /app-test app.jsonl"],
+    },
+    Spec {
         verb: Verb::ListQuota,
         name: "listquota",
         options: &[],
@@ -308,6 +377,14 @@ pub(crate) const COMMANDS: &[Spec] = &[
         arguments: PATH,
         about: "list a node's children",
         examples: &["ls /", "ls -R /app"],
+    },
+    Spec {
+        verb: Verb::Mv,
+        name: "mv",
+        options: &[OVERWRITE, COUNTERS],
+        arguments: &[required("path"), required("target")],
+        about: "move a node and all nodes below it to a new path",
+        examples: &["mv /app/old /app/new"],
     },
     Spec {
         verb: Verb::PrintWatches,
@@ -422,6 +499,14 @@ pub(crate) const COMMANDS: &[Spec] = &[
         arguments: PATH,
         about: "wait until the server has caught up with the leader",
         examples: &["sync /app"],
+    },
+    Spec {
+        verb: Verb::Tree,
+        name: "tree",
+        options: &[valued("d", "depth", "show only this many levels")],
+        arguments: &[optional("path")],
+        about: "draw a node and all nodes below it",
+        examples: &["tree /app", "tree -d 2 /"],
     },
     Spec {
         verb: Verb::Version,

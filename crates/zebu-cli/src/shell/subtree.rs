@@ -1,16 +1,10 @@
 //! Commands that operate on a node and all its descendants.
 
-use std::collections::VecDeque;
-
-use zebu_client::{Client, ClientError, Ticket, child_path};
-use zebu_proto::ErrorCode;
-use zebu_proto::client::Request;
+use zebu_client::subtree::{Entry, Reads, Walk};
+use zebu_client::{Client, child_path};
 
 use super::error::{On as _, ShellError, Target};
 
-/// How many getChildren requests to pipeline during a tree walk. Without pipelining, the walk would wait a full round
-/// trip at each node.
-const AHEAD: usize = 64;
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
 const TXN_BYTES_MAX: usize = 512 * 1024;
 /// Size allowance, in bytes, for one delete in a transaction. Covers the headers and version, but not the path.
@@ -31,6 +25,14 @@ pub(crate) struct Denied {
 }
 
 impl Denied {
+    /// Counts the node if it could not be read.
+    pub(crate) fn note(&mut self, entry: &Entry) {
+        if entry.stat.is_none() {
+            self.count += 1;
+            self.first.get_or_insert_with(|| entry.path.clone());
+        }
+    }
+
     /// Returns an error if there are any unreadable nodes. `shown` converts a full path to the form used in error
     /// messages.
     pub(crate) fn check(self, shown: impl Fn(&str) -> String) -> Result<(), ShellError> {
@@ -41,13 +43,6 @@ impl Denied {
             })
         })
     }
-}
-
-/// A node whose children have not been visited yet. Once the node's getChildren request has been sent, `children` holds
-/// the ticket for collecting the reply.
-struct Unvisited {
-    path: String,
-    children: Option<Ticket>,
 }
 
 /// Visits a node and all nodes below it. Each node is visited before its children, and children are visited in sorted
@@ -63,79 +58,26 @@ pub(crate) fn walk(
     visit: &mut dyn FnMut(&str) -> Result<Visit, ShellError>,
 ) -> Result<Denied, ShellError> {
     let mut denied = Denied::default();
-    // Nodes whose children have not been visited yet, grouped by depth. The walk is iterative, because recursion could
-    // overflow the stack on a deep tree.
-    let mut levels: Vec<VecDeque<Unvisited>> = Vec::new();
-    let mut children = client.children(root, watch).reading(root)?.0;
-    if visit(root)? == Visit::Stop {
-        return Ok(denied);
-    }
-    let mut parent = root.to_owned();
-    let mut asked = 0;
-    loop {
-        children.sort_unstable();
-        let mut level = VecDeque::with_capacity(children.len());
-        for name in &children {
-            let path = child_path(&parent, name);
+    client.wait_connected().reading(root)?;
+    for entry in Walk::new(
+        client,
+        root,
+        Reads {
+            watch,
+            ..Reads::default()
+        },
+    ) {
+        let entry = entry?;
+        denied.note(&entry);
+        // Like zkCli, visit all children of a node before the first grandchild.
+        let children = entry.children.iter().map(|name| child_path(&entry.path, name));
+        for path in (entry.depth == 0).then(|| root.to_owned()).into_iter().chain(children) {
             if visit(&path)? == Visit::Stop {
                 return Ok(denied);
             }
-            level.push_back(Unvisited { path, children: None });
-        }
-        levels.push(level);
-        while levels.last().is_some_and(VecDeque::is_empty) {
-            levels.pop();
-        }
-        let Some(level) = levels.last_mut() else {
-            return Ok(denied);
-        };
-        ask_ahead(client, level, watch, &mut asked);
-        let Some(next) = level.pop_front() else {
-            return Ok(denied);
-        };
-        asked -= usize::from(next.children.is_some());
-        parent = next.path;
-        children = match answer(client, &parent, next.children, watch) {
-            Ok(children) => children,
-            Err(ClientError::Refused(ErrorCode::NoNode)) => Vec::new(),
-            Err(ClientError::Refused(ErrorCode::NoAuth)) => {
-                denied.count += 1;
-                denied.first.get_or_insert_with(|| parent.clone());
-                Vec::new()
-            }
-            Err(error) => return Err(error).reading(parent),
-        };
-    }
-}
-
-/// Prefetches the children of the next nodes to visit, by pipelining `getChildren` requests. If a request cannot be
-/// sent, prefetching stops, and the walk sends the request when it reaches that node.
-fn ask_ahead(client: &Client, level: &mut VecDeque<Unvisited>, watch: bool, asked: &mut usize) {
-    for node in level.iter_mut().take(AHEAD) {
-        if *asked >= 2 * AHEAD {
-            return;
-        }
-        if node.children.is_some() {
-            continue;
-        }
-        let path = node.path.as_str().into();
-        match client.submit(&Request::GetChildren2 { path, watch }) {
-            Ok(ticket) => {
-                node.children = Some(ticket);
-                *asked += 1;
-            }
-            Err(_) => return,
         }
     }
-}
-
-fn answer(client: &Client, path: &str, ticket: Option<Ticket>, watch: bool) -> Result<Vec<String>, ClientError> {
-    match ticket.map(|ticket| client.wait_children(ticket)) {
-        Some(Ok(children)) => Ok(children),
-        // The connection was lost before the reply arrived. Send the request again on the next connection.
-        None | Some(Err(ClientError::ConnectionLost(_))) => Ok(client.children(path, watch)?.0),
-        Some(Err(error)) => Err(error),
-    }
+    Ok(denied)
 }
 
 /// Deletes a node and all nodes below it, with at most `batch` nodes per transaction. Returns the number of deleted

@@ -77,7 +77,10 @@ pub(crate) fn write(outcome: &Outcome, zone: &TimeZone, out: &mut dyn Write) -> 
             writeln!(out, "Output stat for {path} {}", usage.to_text())
         }
         Outcome::Warning(text) => writeln!(out, "[Warning]: {text}"),
-        Outcome::Text(text) | Outcome::Named { name: _, text } => writeln!(out, "{text}"),
+        Outcome::Text(text)
+        | Outcome::Node { text, .. }
+        | Outcome::Report { text, .. }
+        | Outcome::Named { name: _, text } => writeln!(out, "{text}"),
         // Print nothing, because the prompt shows the connection state.
         Outcome::Connected { .. } => Ok(()),
         Outcome::History(lines) => {

@@ -5,6 +5,7 @@ mod completion;
 mod json;
 mod parse;
 mod session;
+mod trees;
 
 use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex};
@@ -28,6 +29,8 @@ const SETTINGS: Settings = Settings {
     frame_bytes_max: 1 << 20,
     wait_for_connection: false,
     protection: Protection { tls: None, login: None },
+    digest: None,
+    frozen: None,
 };
 
 /// A server dedicated to one test.
