@@ -38,6 +38,8 @@ pub(crate) const CODES: [(u8, &str); 7] = [
     processes::NOT_EXECUTABLE,
     processes::NOT_FOUND,
 ];
+/// The time that even `--wait 0` gives the servers to say whether the lock is free.
+const FIRST_ANSWER: Duration = Duration::from_secs(10);
 /// How long after the last deadline the guard counts as stuck.
 const GUARD_PATIENCE: Duration = Duration::from_millis(100);
 /// How long to wait for a connection on which to release the lock. Otherwise the session expires by itself.
@@ -80,7 +82,6 @@ impl Lock {
             return guard::run(pipe, &self.script.command);
         }
         let (connector, path) = self.script.target()?;
-        let timeout = connector.config.timeout;
         let (sender, news) = sync_channel(16);
         let signals = sender.clone();
         let handled = [&processes::ENDING[..], &[Signal::USR1, Signal::USR2, Signal::CHILD]].concat();
@@ -93,7 +94,7 @@ impl Lock {
         });
         let mut session = None;
         let result = self
-            .acquire(&news, timeout, &mut session)
+            .acquire(&news, &mut session)
             .and_then(|(token, deadlines)| self.hold(&news, token, deadlines));
         if let Some(client) = session {
             release(client);
@@ -101,19 +102,14 @@ impl Lock {
         result
     }
 
-    fn acquire(
-        &self,
-        news: &Receiver<News>,
-        timeout: Duration,
-        session: &mut Option<Arc<Client>>,
-    ) -> Result<(Zxid, Deadlines), Failure> {
+    fn acquire(&self, news: &Receiver<News>, session: &mut Option<Arc<Client>>) -> Result<(Zxid, Deadlines), Failure> {
         let (path, start) = (&self.script.path, Instant::now());
         let mut is_queued = false;
         loop {
-            // Even `--wait 0` gives the servers the time for a first answer.
-            let limit = self
-                .wait
-                .map_or(Duration::MAX, |wait| if is_queued { wait } else { wait.max(timeout) });
+            let limit = self.wait.map_or(
+                Duration::MAX,
+                |wait| if is_queued { wait } else { wait.max(FIRST_ANSWER) },
+            );
             let (code, text) = match news.recv_timeout(limit.saturating_sub(start.elapsed())) {
                 Ok(News::Held(token, deadlines)) => return Ok((token, deadlines)),
                 Ok(News::Session(client)) => {

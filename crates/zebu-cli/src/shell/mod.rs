@@ -48,6 +48,7 @@ use zebu_client::{Protection, Servers};
 
 use crate::exit_codes;
 use crate::options::AuthOptions;
+use crate::past::Browse;
 use crate::protection::{JavaProperties, ProtectionError, ProtectionOptions};
 use command::{Command, UsageError};
 use context::{Announce, Context, Settings};
@@ -69,6 +70,7 @@ use words::Word;
   zebu shell --json get /app | jq .stat.version
   zebu shell tree /app                          also: find, du, cp, mv
   zebu shell -s old:2181 export /app | zebu shell -s new:2181 import /app
+  zebu shell --from /backup --time '10m ago'    browse the tree of that moment
   zebu shell addWatch /app                      print changes of /app and below, until interrupted
   zebu shell < commands.txt                     one command on each line
   zebu shell --zkcli < commands.txt             the same, with the exit code of the last command
@@ -114,6 +116,8 @@ pub(crate) struct Shell {
     command: Vec<OsString>,
     #[command(flatten)]
     auth: AuthOptions,
+    #[command(flatten)]
+    browse: Browse,
     // Keep this field last. Otherwise, `--help` lists any options declared after it under the TLS and SASL heading.
     #[command(flatten)]
     protection: ProtectionOptions,
@@ -160,7 +164,7 @@ impl Shell {
             wait_for_connection: self.wait_for_connection,
             protection: self.connect_with(&java)?,
             digest: self.auth.digest().map_err(ShellError::Options)?,
-            frozen: None,
+            frozen: self.browse.open().map_err(ShellError::Options)?,
         };
         Ok((settings, servers))
     }
