@@ -127,8 +127,7 @@ fn visible_paths(shared: &Shared, recent: &Recent, ids: &[Id]) -> Result<Vec<(St
             continue;
         }
         if let Some(rest) = rests.get_mut(parent) {
-            rest.reads = rest.reads.saturating_sub(load.reads);
-            rest.writes = rest.writes.saturating_sub(load.writes);
+            rest.take_away(load);
         }
         rows.push((path.clone(), load));
     }

@@ -23,7 +23,7 @@ const PERIOD_MS: u64 = 5000;
 const SHARDS: usize = 16;
 /// The weight of a sample doubles after this many samples within a second.
 const SAMPLES_PER_STEP: u32 = 512;
-/// A longer path counts only for an ancestor. With this limit, the tables of a shard stay below 1 MB.
+/// A longer path counts only for an ancestor. With this limit, the tables of a shard stay below 2 MB.
 const PATH_BYTES_MAX: usize = 400;
 
 /// A client's session and address.
@@ -52,6 +52,8 @@ struct Period {
     senders: Heaviest<Sender>,
     paths: Heaviest<str>,
     parents: Heaviest<str>,
+    /// By the top-level node of the parent.
+    tops: Heaviest<str>,
 }
 
 /// Estimated numbers of requests within `window_ms`.
@@ -62,6 +64,7 @@ pub(crate) struct Recent {
     /// Paths as clients have sent them. They need not be valid.
     pub(crate) paths: HashMap<String, Load>,
     /// The same requests by the parent of their path, so that load on very many siblings is seen. The root is empty.
+    /// Load on too many different parents counts for their top-level node.
     pub(crate) parents: HashMap<String, Load>,
 }
 
@@ -106,6 +109,7 @@ impl Busiest {
     pub(crate) fn recent(&self, now: Millis) -> Recent {
         let first = (now.0 / PERIOD_MS).saturating_sub(1);
         let (mut total, mut senders, mut paths, mut parents) = (Load::default(), Vec::new(), Vec::new(), Vec::new());
+        let mut tops = Vec::new();
         for shard in &self.0 {
             let shard = shard.lock();
             for period in shard
@@ -117,8 +121,16 @@ impl Busiest {
                 senders.extend(period.senders.entries());
                 paths.extend(period.paths.entries());
                 parents.extend(period.parents.entries());
+                tops.extend(period.tops.entries());
             }
         }
+        let mut rests = summed(tops);
+        for (parent, load) in &parents {
+            if let Some(rest) = rests.get_mut(top_of(parent)) {
+                rest.take_away(*load);
+            }
+        }
+        parents.extend(rests);
         Recent {
             window_ms: (now.0 - first * PERIOD_MS).max(1),
             total,
@@ -135,6 +147,7 @@ impl Period {
         self.senders.clear();
         self.paths.clear();
         self.parents.clear();
+        self.tops.clear();
     }
 
     fn add_path(&mut self, path: &str, load: Load) {
@@ -144,6 +157,7 @@ impl Period {
         let last_slash = path.bytes().take(PATH_BYTES_MAX).rposition(|byte| byte == b'/');
         if let Some(end) = last_slash {
             self.parents.add(&path[..end], load);
+            self.tops.add(top_of(&path[..end]), load);
         }
     }
 }
@@ -181,6 +195,10 @@ fn for_each_path(op: OpCode, body: &[u8], mut found: impl FnMut(&str)) {
             | MultiOp::GetChildren { path } => found(path),
         }
     }
+}
+
+fn top_of(path: &str) -> &str {
+    path.match_indices('/').nth(1).map_or(path, |(end, _)| &path[..end])
 }
 
 fn summed<K: Hash + Eq>(entries: Vec<(K, Load)>) -> HashMap<K, Load> {
@@ -249,6 +267,16 @@ mod tests {
             Vec::from_iter(busiest.recent(Millis(10_000)).paths.into_keys()),
             ["/new"]
         );
+    }
+
+    #[test]
+    fn load_on_very_many_parents_counts_for_their_top_level_node() {
+        let busiest = Busiest::default();
+        for number in 0..2000 {
+            send(&busiest, &[get(&format!("/topics/{number}/state"))], 1, 2 * number);
+        }
+        let parents = busiest.recent(Millis(4000)).parents;
+        assert_eq!(parents["/topics"].reads, 2000 - 256);
     }
 
     #[test]

@@ -20,6 +20,12 @@ pub(crate) struct Load {
 }
 
 impl Load {
+    /// Subtracts a part of this load. Both are estimates, so the part may be larger.
+    pub(crate) const fn take_away(&mut self, part: Self) {
+        self.reads = self.reads.saturating_sub(part.reads);
+        self.writes = self.writes.saturating_sub(part.writes);
+    }
+
     pub(crate) const fn total(self) -> u64 {
         self.reads + self.writes
     }
