@@ -4,6 +4,7 @@
 //! folders, leaves no process running, and counts individual checks. Its fixtures (drivers, expected results) are in
 //! the workspace's `interop/<suite>` folder.
 
+pub mod activity;
 pub mod admin;
 pub mod console;
 pub mod crash;

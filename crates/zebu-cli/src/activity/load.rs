@@ -1,0 +1,240 @@
+//! Adds up the load of all members.
+//!
+//! A zebu server reports rates. Any other server has only counters of packets, so its rates need two rounds.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zebu_client::words::{self, Refusal, Served};
+
+use super::connections::Connection;
+use super::{Ensemble, Member};
+
+/// How often the list of members is read again.
+const MEMBERS_EVERY: Duration = Duration::from_secs(30);
+
+/// Requests per second. `None` if a server does not tell.
+#[derive(Clone, Copy, Default, Deserialize, Serialize)]
+pub(super) struct Rates {
+    pub(super) requests: Option<f64>,
+    pub(super) reads: Option<f64>,
+    pub(super) writes: Option<f64>,
+}
+
+#[derive(Clone, Default, Serialize)]
+pub(super) struct Report {
+    pub(super) servers: Vec<ServerLoad>,
+    pub(super) paths: Vec<PathLoad>,
+    pub(super) clients: Vec<ClientLoad>,
+    /// What is missing, and why.
+    pub(super) notes: Vec<String>,
+}
+
+#[derive(Clone, Default, Serialize)]
+pub(super) struct ServerLoad {
+    pub(super) id: Option<i64>,
+    pub(super) address: String,
+    /// `None` if the server does not serve.
+    pub(super) role: Option<&'static str>,
+    #[serde(flatten)]
+    pub(super) rates: Rates,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+pub(super) struct PathLoad {
+    pub(super) path: String,
+    #[serde(flatten)]
+    pub(super) rates: Rates,
+}
+
+#[derive(Clone, Deserialize, Serialize)]
+pub(super) struct ClientLoad {
+    pub(super) address: String,
+    pub(super) session: Option<String>,
+    #[serde(default)]
+    pub(super) server: String,
+    #[serde(flatten)]
+    pub(super) rates: Rates,
+}
+
+/// The load of one member, as zebu's answer to `activity` has it.
+#[derive(Default, Deserialize)]
+struct Activity {
+    paths: Vec<PathLoad>,
+    clients: Vec<ClientLoad>,
+    notes: Vec<String>,
+    #[serde(flatten)]
+    rates: Rates,
+}
+
+/// The packets that a member without statistics has received.
+struct Counters {
+    at: Instant,
+    total: Option<u64>,
+    clients: Result<Vec<Connection>, String>,
+}
+
+/// Measures an ensemble again and again.
+pub(super) struct Meter {
+    ensemble: Ensemble,
+    found_at: Instant,
+    /// The counters of the last round, by server.
+    counters: HashMap<String, Counters>,
+}
+
+impl Meter {
+    pub(super) fn new(ensemble: Ensemble) -> Self {
+        Self {
+            ensemble,
+            found_at: Instant::now(),
+            counters: HashMap::new(),
+        }
+    }
+
+    /// Returns whether some rates come from the difference between two rounds.
+    pub(super) fn uses_counters(&self) -> bool {
+        !self.counters.is_empty()
+    }
+
+    pub(super) fn measure(&mut self) -> Report {
+        let asks_again = self.found_at.elapsed() >= MEMBERS_EVERY;
+        if asks_again {
+            self.ensemble.find_members();
+            self.found_at = Instant::now();
+        }
+        let mut report = Report {
+            notes: self.ensemble.notes(),
+            ..Report::default()
+        };
+        let mut paths = BTreeMap::<String, Rates>::new();
+        let mut notes = BTreeMap::<String, Vec<String>>::new();
+        let mut counted = HashMap::new();
+        for (member, answer) in self.ensemble.each(|member| self.ask(member, asks_again)) {
+            let address = member.server.to_string();
+            let (role, activity) = match answer {
+                Ok((served, activity, counters)) => {
+                    counted.extend(counters.map(|counters| (address.clone(), counters)));
+                    (Some(served.mode.name()), activity)
+                }
+                Err(why) => (
+                    None,
+                    Activity {
+                        notes: vec![why],
+                        ..Activity::default()
+                    },
+                ),
+            };
+            for PathLoad { path, rates } in activity.paths {
+                paths.entry(path).or_default().add(rates);
+            }
+            for note in activity.notes {
+                notes.entry(note).or_default().push(address.clone());
+            }
+            let clients = activity.clients.into_iter();
+            report.clients.extend(clients.map(|client| ClientLoad {
+                server: address.clone(),
+                ..client
+            }));
+            report.servers.push(ServerLoad {
+                id: member.id,
+                address,
+                role,
+                rates: activity.rates,
+            });
+        }
+        self.counters = counted;
+        report
+            .paths
+            .extend(paths.into_iter().map(|(path, rates)| PathLoad { path, rates }));
+        report.notes.extend(
+            notes
+                .into_iter()
+                .map(|(note, servers)| format!("{}: {note}", servers.join(", "))),
+        );
+        report
+    }
+
+    /// Asks one member. A member that had no statistics gets another control request only if `asks_again`.
+    fn ask(&self, member: &Member, asks_again: bool) -> Result<(Served, Activity, Option<Counters>), String> {
+        let ensemble = &self.ensemble;
+        let text = ensemble.ask.word(&member.server, "srvr").map_err(explain)?;
+        let (served, at) = (words::srvr(&text).map_err(explain)?, Instant::now());
+        let before = self.counters.get(&member.server.to_string());
+        if (asks_again || before.is_none())
+            && let Some(activity) = ensemble.call(member, json!({ "command": "activity" }))?
+        {
+            return Ok((served, activity, None));
+        }
+        let counters = Counters {
+            at,
+            total: words::field(&text, "Received").and_then(|count| count.parse().ok()),
+            clients: ensemble
+                .connections(member)
+                .or_else(|why| ensemble.by_word(member, "stat")?.ok_or(why)),
+        };
+        Ok((served, counters.since(before), Some(counters)))
+    }
+}
+
+impl Counters {
+    fn since(&self, before: Option<&Self>) -> Activity {
+        let mut activity = Activity::default();
+        activity
+            .notes
+            .push("no paths: Java and earlier releases of zebu count only packets".to_owned());
+        activity.notes.extend(self.clients.as_ref().err().cloned());
+        let Some(before) = before else { return activity };
+        let seconds = (self.at - before.at).as_secs_f64();
+        // After a restart or a reset, a counter is lower than before and its rate is unknown.
+        #[allow(clippy::cast_precision_loss, reason = "rates for people")]
+        let rate = |now: u64, then: u64| Some(rounded(now.checked_sub(then)? as f64 / seconds));
+        activity.rates.requests = self.total.zip(before.total).and_then(|(now, then)| rate(now, then));
+        let earlier: HashMap<_, _> = before
+            .clients
+            .iter()
+            .flatten()
+            .map(|client| (&client.address, client.requests))
+            .collect();
+        let clients = self.clients.iter().flatten().filter_map(|client| {
+            let requests = rate(client.requests, *earlier.get(&client.address)?).filter(|rate| *rate > 0.0)?;
+            Some(ClientLoad {
+                address: client.address.clone(),
+                session: client.session.clone(),
+                server: String::new(),
+                rates: Rates {
+                    requests: Some(requests),
+                    ..Rates::default()
+                },
+            })
+        });
+        activity.clients.extend(clients);
+        activity
+    }
+}
+
+impl Rates {
+    fn add(&mut self, other: Self) {
+        for (own, other) in [
+            (&mut self.requests, other.requests),
+            (&mut self.reads, other.reads),
+            (&mut self.writes, other.writes),
+        ] {
+            *own = Some(rounded(own.unwrap_or(0.0) + other.unwrap_or(0.0)));
+        }
+    }
+}
+
+fn rounded(rate: f64) -> f64 {
+    (rate * 100.0).round() / 100.0
+}
+
+fn explain(refusal: Refusal) -> String {
+    match refusal {
+        Refusal::Silent(why) => why,
+        Refusal::NotServing => "does not serve clients".to_owned(),
+        Refusal::NotAllowed => "does not allow srvr (4lw.commands.whitelist)".to_owned(),
+        Refusal::Nonsense(text) => format!("does not answer like a ZooKeeper server: {text}"),
+    }
+}
