@@ -2,6 +2,7 @@
 
 Arguments: the accessibility checker axe.min.js, and for each member of an ensemble its server id, the id of its process
 and the port of its admin server, as ID:PROCESS:PORT. The node /many has 10,000 children. The program kills the leader.
+Until then, a client of the leader owns the child of /lock, watches the children of /lock, and reads below /markup.
 
 Prints one line for each check: `ok WHAT`, or `FAILED WHAT: WHY`.
 """
@@ -21,6 +22,7 @@ PAGES = {
     "overview": ("#/", ".largest tbody tr"),
     "nodes": ("#/nodes/many", ".node .stat"),
     "clients": ("#/clients", ".clients h1"),
+    "activity": ("#/activity", ".activity tbody a"),
 }
 # The page asks the server once a second.
 NOTICED_WITHIN_SECONDS = 2.5
@@ -86,6 +88,35 @@ def shows_markup_as_text(browser, _server, _others):
     browser.wait("the name is in the tree", f"document.querySelector('.row[aria-selected=true] .name').textContent === {json.dumps(MARKUP)}")
     found = browser.run("document.querySelectorAll('main img, .node pre *, .row b').length + (document.title === 'owned')")
     expect(found == 0, "data of a node has become part of the page")
+
+
+def shows_the_load_of_another_member(browser, _server, _others):
+    browser.run("location.hash = '#/activity'")
+    paths = "[...document.querySelectorAll('.activity tbody a')].map((link) => link.textContent)"
+    browser.wait("the path is shown as text", f"{paths}.includes({json.dumps(f'/markup/{MARKUP}')})")
+    browser.wait("the client is shown", "document.querySelector('.activity').textContent.includes('127.0.0.1:')")
+
+
+def shows_the_owner_and_the_number_of_a_lock(browser, server, _others):
+    name = server.read("children?path=/lock")["children"][0]["name"]
+    browser.run(f"location.hash = '#/nodes/lock/{name}'")
+    owner = f"/^127.0.0.1:[0-9]+, connected to server {server.read('status')['leader']} /"
+    browser.wait("the owner is named", f"{owner}.test(document.querySelector('.owner').textContent)")
+    number = "document.querySelector('.row[aria-selected=true] .sequence')"
+    browser.wait("the name is shortened", f"{number}.previousSibling.scrollWidth > {number}.previousSibling.clientWidth")
+    beyond = browser.run(f"{number}.getBoundingClientRect().right - {number}.parentElement.getBoundingClientRect().right")
+    expect(beyond < 1, f"{beyond} pixels of the number are hidden")
+
+
+def shows_child_watches(browser, server, others):
+    leader = server.read("status")["leader"]
+    browser.open(next(other.page for other in others if other.id == leader) + "#/clients")
+    cells = "[...document.querySelector('.clients section:last-child tbody tr').cells].map((cell) => cell.textContent)"
+    try:
+        browser.wait("the watch is listed", f"{cells}.join() === '/lock,0,1'")
+    finally:
+        browser.open(server.page)
+        browser.wait("the page is ready", "document.querySelector('.members tbody tr')")
 
 
 def refuses_changes_without_login(browser, _server, _others):
@@ -191,6 +222,8 @@ def main():
         shows_many_children,
         keeps_the_place_on_a_phone,
         shows_markup_as_text,
+        shows_the_load_of_another_member,
+        shows_the_owner_and_the_number_of_a_lock,
         refuses_changes_without_login,
         changes_a_node_after_login,
         creates_and_deletes_a_node,
@@ -217,7 +250,7 @@ def main():
             check(run.__name__.replace("_", " "), run, server, others)
         for page, look in accessibility:
             check(f"{page} is accessible ({look})", is_accessible, page, look)
-        for run in [login_is_accessible, shows_a_new_leader, reports_a_lost_connection]:
+        for run in [login_is_accessible, shows_child_watches, shows_a_new_leader, reports_a_lost_connection]:
             check(run.__name__.replace("_", " "), run, server, others)
 
 

@@ -6,12 +6,13 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 
 use crate::context::{Context, Tally};
-use zebu_testkit::client::{Op, Session};
+use zebu_testkit::client::{Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::ports;
 use zebu_testkit::server::Product;
@@ -60,7 +61,7 @@ pub fn run(context: &Context) -> Result<Tally> {
 
 fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> Result<Tally> {
     let leader = ensemble.wait_until_all_serve(READY_WITHIN)?;
-    create_nodes(&ensemble.members()[leader])?;
+    let mut session = create_nodes(&ensemble.members()[leader])?;
     let mut command = Command::new("python3");
     // `-B` keeps Python from writing bytecode files next to the sources.
     command
@@ -71,7 +72,14 @@ fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> 
         let process = member.pid().context("a member has no process")?;
         command.arg(format!("{}:{process}:{port}", member.sid()));
     }
-    let (success, output) = context.run_for_result(&mut command)?;
+    let (success, output) = thread::scope(|scope| {
+        let checks = scope.spawn(|| context.run_for_result(&mut command));
+        // This client of the leader holds a lock, and reads until the leader is killed.
+        while !checks.is_finished() && session.must(&Op::Get(format!("/markup/{MARKUP}"))).is_ok() {
+            thread::sleep(Duration::from_millis(100));
+        }
+        checks.join().ok().context("the thread of the checks has panicked")?
+    })?;
     let count = |result: &str| output.lines().filter(|line| line.starts_with(result)).count() as u64;
     let tally = Tally {
         passed: count("ok "),
@@ -81,20 +89,22 @@ fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> 
     Ok(tally)
 }
 
-fn create_nodes(member: &zebu_testkit::ensemble::Member) -> Result<()> {
+fn create_nodes(member: &zebu_testkit::ensemble::Member) -> Result<Session> {
     let mut session = Session::open(member.client(), SESSION_TIMEOUT_MS)?;
     let mut nodes = vec![
         Op::create("/data", "before"),
         Op::create("/markup", ""),
         Op::create(format!("/markup/{MARKUP}"), MARKUP),
         Op::create("/many", ""),
+        Op::create("/lock", ""),
+        Op::create_as(format!("/lock/{}", "long-".repeat(20)), "", Mode::EphemeralSequential),
+        Op::ChildrenAndWatch("/lock".to_owned()),
     ];
     nodes.extend((0..CHILDREN).map(|number| Op::create(format!("/many/child-{number:05}"), "x")));
     for (reply, _) in session.call_all(&nodes)? {
         ensure!(reply.err == 0, "creating a node failed with error {}", reply.err);
     }
-    session.close()?;
-    Ok(())
+    Ok(session)
 }
 
 /// Returns whether the accessibility checker is installed.

@@ -6,6 +6,7 @@
 
 mod names;
 mod prometheus;
+mod shipped;
 
 use std::fs::{self, File};
 use std::io::{Read as _, Write as _};
@@ -70,7 +71,10 @@ pub fn run(context: &Context) -> Result<Tally> {
     checks.note("list of differences", names.check_reasons());
     checks.note("Telegraf", telegraf_reads(&telegraf, &clients));
 
-    let mut prometheus = Prometheus::start(folder.path(), &files.join("rules.yml"), &pages)?;
+    let monitoring = context.workspace().root().join("dist/monitoring");
+    checks.note("tests of our rules", shipped::test_rules(context, &monitoring));
+    let rules = [files.join("rules.yml"), monitoring.join("alerts.yml")];
+    let mut prometheus = Prometheus::start(folder.path(), &rules, &pages)?;
     checks.note("scrapes", prometheus.wait_for_targets(3));
     checks.note(
         "no alert at first",
@@ -78,6 +82,13 @@ pub fn run(context: &Context) -> Result<Tally> {
             ensure!(alerts.is_empty(), "{alerts:?}");
             Ok(())
         }),
+    );
+    // Latencies exist only for requests between two scrapes.
+    use_server(clients[follower], "/later")?;
+    checks.note("dashboard", shipped::check_dashboard(&prometheus, &monitoring));
+    checks.note(
+        "metrics in our rules",
+        shipped::check_tested_metrics(&prometheus, &monitoring),
     );
     // Keep the connections open until Prometheus reports the alert about too many connections.
     let _connections = (0..CONNECTIONS)
@@ -92,6 +103,16 @@ pub fn run(context: &Context) -> Result<Tally> {
     checks.note(
         "alert for a killed member",
         prometheus.wait_for_alert("server is down", pages[killed]),
+    );
+    // Our rules wait for minutes before they fire. `ALERTS` has them as soon as they are pending.
+    let pending = |name: &str| prometheus.wait_for_number(&format!("ALERTS{{alertname='{name}'}}"));
+    checks.note("our alert for a killed member", pending("ZebuServerDown"));
+    checks.note("our alert for a missing follower", pending("ZebuFollowerMissing"));
+    ensemble.member(leader).kill()?;
+    checks.note("our alert for a lost quorum", pending("ZebuNoLeader"));
+    checks.note(
+        "a server without a leader does not serve",
+        prometheus.wait_for_number("zebu_serving == 0"),
     );
     Ok(checks.tally)
 }
@@ -159,18 +180,18 @@ impl Checks<'_> {
     }
 }
 
-/// Fetches a page over HTTP and returns its body.
+/// Fetches a page over HTTP and returns its body. HTTP/1.0 keeps long answers from coming in chunks.
 fn get(address: SocketAddr, target: &str) -> Result<String> {
     let mut socket = TcpStream::connect(address).with_context(|| format!("{address} does not listen"))?;
     socket.set_read_timeout(Some(ANSWER_WITHIN))?;
     write!(
         socket,
-        "GET {target} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n"
+        "GET {target} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n"
     )?;
     let mut response = String::new();
     socket.read_to_string(&mut response)?;
     let (head, content) = response.split_once("\r\n\r\n").context("no HTTP response")?;
-    ensure!(head.starts_with("HTTP/1.1 200 "), "{target}: {head}");
+    ensure!(head.split(' ').nth(1) == Some("200"), "{target}: {response}");
     Ok(content.to_owned())
 }
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -74,13 +74,13 @@ impl Prometheus {
     ///
     /// # Errors
     /// If the server does not start.
-    pub(super) fn start(folder: &Path, rules: &Path, targets: &[SocketAddr]) -> Result<Self> {
+    pub(super) fn start(folder: &Path, rules: &[PathBuf], targets: &[SocketAddr]) -> Result<Self> {
         let address = ports::loopback(ports::free_port()?);
         let list: Vec<String> = targets.iter().map(|target| format!("'{target}'")).collect();
         let config = format!(
-            "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\nrule_files: ['{}']\n\
+            "global: {{ scrape_interval: 1s, evaluation_interval: 1s }}\nrule_files: {}\n\
              scrape_configs:\n  - job_name: zookeeper\n    static_configs: [{{ targets: [{}] }}]\n",
-            rules.display(),
+            serde_json::to_string(rules)?,
             list.join(", ")
         );
         let file = folder.join("prometheus.yml");
@@ -131,6 +131,20 @@ impl Prometheus {
                 true => Ok(()),
                 false => Err(format!("{alerts:?}")),
             })
+        })
+    }
+
+    /// Waits until a query gives a finite number.
+    pub(super) fn wait_for_number(&self, query: &str) -> Result<()> {
+        let escaped: Vec<String> = query.bytes().map(|byte| format!("%{byte:02x}")).collect();
+        self.wait(&format!("{query} gives no number"), |prometheus| {
+            let data: serde_json::Value = prometheus.ask(&format!("query?query={}", escaped.concat()))?;
+            let samples = data["result"].as_array().into_iter().flatten();
+            let mut numbers = samples.filter_map(|sample| sample["value"][1].as_str()?.parse().ok());
+            Ok(numbers
+                .any(f64::is_finite)
+                .then_some(())
+                .ok_or_else(|| data.to_string()))
         })
     }
 
