@@ -1,5 +1,7 @@
 //! Faults that the simulator injects into this crate, to verify that the simulator's checks detect them.
 
+use zebu_node::HoldFault;
+
 /// A fault that the simulator can inject into a member. Faults can be injected only with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
@@ -44,4 +46,20 @@ pub enum Fault {
     WritesUnannounced,
     /// An idle follower spins, because it always asks to be woken up immediately.
     WakesForNothing,
+    /// The node breaks a rule for held connections.
+    InHold(HoldFault),
+    /// Clients are held for longer than the setting allows.
+    HoldsTooLong,
+    /// Clients stay connected while the tree is replaced or cut back.
+    HoldsAcrossTrees,
+    /// Held clients lose their watches.
+    ForgetsHeldWatches,
+    /// The requests that have waited for a leader are carried out in reverse order.
+    ReordersParked,
+    /// The requests that have waited for a leader are carried out twice.
+    RepeatsParked,
+    /// A leader does not record that a session has a new connection.
+    ForgetsMoves,
+    /// A learner confirms the pause for a handover, but continues to forward requests.
+    ForwardsAfterPause,
 }

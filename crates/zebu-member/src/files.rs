@@ -27,6 +27,7 @@ impl<O: Outside> Member<O> {
     /// `truncate_after` is given, first removes all transactions after that zxid from the log. Returns the most recent
     /// transactions.
     pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
+        self.end_hold_for_new_tree(out);
         out.release_files();
         if let Some(last) = truncate_after {
             out.truncate_log(last)?;

@@ -144,6 +144,7 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn learner_lost(&mut self, out: &mut O, id: LearnerId) -> Result<(), Stopped> {
+        self.handover.forget(id);
         self.room_reports.forget(id);
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
@@ -182,6 +183,7 @@ impl<O: Outside> Member<O> {
             match run {
                 [message] if self.take_learners_beat(out, id, message) => {}
                 [message] if self.take_report(id, message) => {}
+                [message] if self.handover.take_message(id, message) => {}
                 [LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }]
                     if self.peer.members().is_dynamic()
                         && info.config_version > Some(self.peer.members().committed().version) =>
@@ -211,7 +213,9 @@ impl<O: Outside> Member<O> {
         let is_ending =
             self.peer.as_leader().is_some_and(Leader::is_handing_over) && !self.has(Fault::TakesRequestsAtTheEnd);
         let now = out.host().now();
-        let key = LearnerKey(id.0);
+        // A learner that connects again still owns the sessions of the clients that it has held.
+        let sid = self.peer.as_leader().and_then(|leader| leader.sid_of(id));
+        let key = LearnerKey(sid.unwrap_or_default().0.cast_unsigned());
         match message {
             LearnerMessage::FollowerInfo { .. }
             | LearnerMessage::ObserverInfo { .. }
@@ -336,6 +340,7 @@ impl<O: Outside> Member<O> {
                 out.send_tree(id);
             }
             LeaderEffect::Close(id, why) => {
+                self.handover.forget(id);
                 self.room_reports.forget(id);
                 out.close_learner(id, why);
             }

@@ -12,6 +12,7 @@ use zebu_zab::LearnerEffect;
 
 use crate::asked::{Asked, AskedBy};
 use crate::fault::Fault;
+use crate::handover::TAKES_PART;
 use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
@@ -154,6 +155,7 @@ impl<O: Outside> Member<O> {
             }
             LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_leaders_beat(out, zxid) => return Ok(()),
+            LeaderMessage::Ping { zxid } if self.take_handover_ping(out, zxid)? => return Ok(()),
             LeaderMessage::Sync => {
                 self.sync_answered(out);
                 return Ok(());
@@ -204,6 +206,7 @@ impl<O: Outside> Member<O> {
     }
 
     fn replace_tree(&mut self, out: &mut O, tree: Tree, is_fuzzy: bool) {
+        self.end_hold_for_new_tree(out);
         out.replace_tree(tree);
         let node = &mut self.node;
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
@@ -308,7 +311,7 @@ impl<O: Outside> Member<O> {
         match &mut message {
             LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.protocol_version |= REPORTS_ROOM;
+                info.protocol_version |= REPORTS_ROOM | TAKES_PART;
             }
             _ => {}
         }

@@ -26,6 +26,8 @@ mod contact;
 mod early_clients;
 mod fault;
 mod files;
+mod handover;
+mod holding;
 mod leading;
 mod learning;
 mod member;
@@ -40,6 +42,7 @@ mod without_log;
 
 pub use crate::contact::ContactTimes;
 pub use crate::fault::Fault;
+pub use crate::handover::MoveRefusal;
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};
 pub use crate::outside::{Event, LearnerPort, MemberRole, Outside};

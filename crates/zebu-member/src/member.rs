@@ -17,6 +17,8 @@ use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 use crate::contact::Contact;
 use crate::early_clients::EarlyClients;
 use crate::fault::Fault;
+use crate::handover::{Handover, Successor};
+use crate::holding::Holding;
 use crate::leading::Leading;
 use crate::learning::Learning;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
@@ -42,6 +44,8 @@ pub struct MemberConfig {
     pub leader_serves: bool,
     /// `readonlymode.enabled`: a server without a leader serves read-only clients.
     pub read_only_mode: bool,
+    /// `holdClientsMs`: how long a server without a leader keeps its connections. With 0, it closes them at once.
+    pub hold_clients_ms: u64,
     /// `observerMasterPort`: if set, observers replicate from followers instead of the leader. Followers listen for
     /// observers on this port.
     pub observer_master_port: Option<u16>,
@@ -84,6 +88,10 @@ pub struct Member<O: Outside> {
     pub(crate) is_disk_behind: bool,
     pub(crate) role: MemberRole,
     pub(crate) early_clients: EarlyClients<Conn<O>>,
+    pub(crate) holding: Holding,
+    pub(crate) handover: Handover,
+    /// Whether this server has handed over, and lets another one win the next election.
+    pub(crate) has_handed_over: bool,
     /// The server that this observer syncs from.
     pub(crate) master: Master,
     /// Id of the most recent connection to a leader.
@@ -126,7 +134,8 @@ pub(crate) enum Duty<O: Outside> {
 
 impl<O: Outside> Member<O> {
     /// Creates a member. It does nothing until [`Member::begin`] is called.
-    pub fn new(config: MemberConfig, node: Node<Conn<O>>, peer: Peer, out: &mut O) -> Self {
+    pub fn new(config: MemberConfig, mut node: Node<Conn<O>>, peer: Peer, out: &mut O) -> Self {
+        node.record_moves(config.hold_clients_ms > 0);
         let now = out.host().now();
         Self {
             next_tick: node.deadline(now),
@@ -141,6 +150,9 @@ impl<O: Outside> Member<O> {
             is_disk_behind: false,
             role: MemberRole::Looking,
             early_clients: EarlyClients::new(now.mono),
+            holding: Holding::default(),
+            handover: Handover::default(),
+            has_handed_over: false,
             master: Master::default(),
             connections: 0,
             ending: None,
@@ -159,6 +171,11 @@ impl<O: Outside> Member<O> {
     #[cfg(feature = "faults")]
     pub const fn put_in(&mut self, fault: Fault) {
         self.fault = Some(fault);
+        match fault {
+            Fault::InHold(fault) => self.node.put_in(fault),
+            Fault::ForgetsMoves => self.node.record_moves(false),
+            _ => {}
+        }
     }
 
     /// Gives mutable access to the `Peer`, so that the simulator can inject faults into it.
@@ -249,13 +266,15 @@ impl<O: Outside> Member<O> {
         let duty = match &self.duty {
             Duty::Settling(settling) => settling.not_before,
             Duty::Looking(looking) => looking.read_only_at,
-            Duty::Leading(_) | Duty::Learning(_) => None,
+            Duty::Leading(_) => self.handover.deadline(),
+            Duty::Learning(_) => None,
         };
         // Keep this function cheap, because it runs several times for each call to `Member::turn`.
         let first = |one: Option<Millis>, other: Option<Millis>| match (one, other) {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
+        let duty = first(duty, self.holding.until);
         first(self.peer.deadline(), first(self.early_clients.deadline(), duty))
     }
 
@@ -265,21 +284,26 @@ impl<O: Outside> Member<O> {
     pub fn connect(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect, now: Now) {
         self.had_client_input = true;
         let node = &mut self.node;
-        let is_served = out.host().read(|replica, outputs| {
-            if replica.is_serving() {
-                node.connect(replica, conn, request, now, outputs);
-            }
-            replica.is_serving()
-        });
+        let is_served = self.holding.parked.is_none()
+            && out.host().read(|replica, outputs| {
+                if replica.is_serving() {
+                    node.connect(replica, conn, request, now, outputs);
+                }
+                replica.is_serving()
+            });
         // If this server is shutting down, do not keep the client waiting: it will never be served here.
         if !is_served && (self.ending.is_some() || !self.early_clients.add(conn, request, now.mono)) {
             out.host().read(|_, outputs| outputs.close(conn, Close::Now));
         }
     }
 
-    /// Passes requests from a client with an established session to [`Node::requests`].
+    /// Passes requests from a client with an established session to [`Node::requests`]. While the leader changes, they
+    /// wait.
     pub fn requests(&mut self, out: &mut O, requests: &ClientRequests, now: Now) {
         self.had_client_input = true;
+        if let Some(parked) = &mut self.holding.parked {
+            return parked.push(requests.clone());
+        }
         let node = &mut self.node;
         let abandoned = out.host().read(|replica, _| node.requests(replica, requests, now));
         out.host().abandoned(abandoned);
@@ -297,8 +321,7 @@ impl<O: Outside> Member<O> {
     /// Performs one step of restoring the tree from a snapshot; see [`Node::restore`]. During a leadership handover,
     /// rejects every step except `RestoreStep::End`, because the leader might resign before the step completes.
     pub fn restore(&mut self, out: &mut O, step: RestoreStep, now: Now) -> Option<Zxid> {
-        let is_handing_over = self.peer.as_leader().is_some_and(Leader::is_handing_over);
-        if is_handing_over && !matches!(step, RestoreStep::End) {
+        if self.is_handing_over() && !matches!(step, RestoreStep::End) {
             return None;
         }
         let node = &mut self.node;
@@ -406,12 +429,14 @@ impl<O: Outside> Member<O> {
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn turn(&mut self, out: &mut O) -> Result<(), Stopped> {
         self.watch_contact(out)?;
+        self.watch_hold(out);
         self.tick(out)?;
         self.watch_room(out)?;
         self.watch_log(out)?;
         self.leave_leader(out.host().mono());
         self.propose(out)?;
         self.forward(out);
+        self.watch_handover(out)?;
         // Send the proposals now, so that the learners log them while this server does.
         out.flush_links();
         self.make_durable(out)?;
@@ -608,9 +633,13 @@ impl<O: Outside> Member<O> {
             leaves_by: out.host().mono().plus(LAST_ANSWERS_MS_MAX),
             has_left: false,
         });
+        self.end_hold(out);
+        self.unpark_requests(out);
         self.release_early_clients(out);
         if self.node.role() == NodeRole::Leading {
-            self.ask_peer(out, Peer::hand_over)?;
+            self.begin_handover(Successor::Any, out.host().mono());
+            self.watch_handover(out)?;
+            out.flush_links();
         }
         Ok(())
     }

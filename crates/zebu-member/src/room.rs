@@ -16,6 +16,7 @@ use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Millis, OpCode, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId, Peer};
 
+use crate::handover::Successor;
 use crate::member::{Duty, Member};
 use crate::outside::{MemberRole, Outside};
 
@@ -23,7 +24,7 @@ use crate::outside::{MemberRole, Outside};
 pub(crate) const REPORTS_ROOM: i32 = 0x4000;
 /// Least time between two handovers for lack of disk space, if the followers are known to have room.
 const HANDOVER_MS_MIN: u64 = 5000;
-/// The same if some followers do not report. They may be full too, and each handover disconnects all clients.
+/// The same if some followers do not report. They may be full too, and each handover disconnects their clients.
 const BLIND_HANDOVER_MS_MIN: u64 = 60_000;
 /// Time after which a server forgets that it has made way for absent voters.
 const MADE_WAY_MS_MAX: u64 = 60 * 60 * 1000;
@@ -110,6 +111,12 @@ impl RoomReports {
         self.learners.values().rfind(|learner| learner.sid == sid)
     }
 
+    /// Returns whether a server has reported that its disk is nearly full.
+    pub(crate) fn is_full(&self, sid: Sid) -> bool {
+        self.of(sid)
+            .is_some_and(|learner| learner.report.shortage >= Shortage::Disk)
+    }
+
     /// Forgets a learner whose connection has ended.
     pub(crate) fn forget(&mut self, id: LearnerId) {
         self.learners.remove(&id);
@@ -124,7 +131,7 @@ impl<O: Outside> Member<O> {
             self.full_disk.handed_over_at = None;
         }
         match self.node.role() {
-            NodeRole::Leading => return self.lead_with(out, &room),
+            NodeRole::Leading => self.lead_with(out, &room),
             NodeRole::Learning => self.learn_with(out, &room),
             NodeRole::Alone | NodeRole::ReadOnly | NodeRole::Looking => self.node.refuse_writes(false),
         }
@@ -148,11 +155,11 @@ impl<O: Outside> Member<O> {
         is_full
     }
 
-    fn lead_with(&mut self, out: &mut O, room: &Room) -> Result<(), Stopped> {
+    fn lead_with(&mut self, out: &mut O, room: &Room) {
         let Some(leader) = self.peer.as_leader() else {
-            return Ok(());
+            return;
         };
-        let is_handing_over = leader.is_handing_over();
+        let is_handing_over = self.is_handing_over();
         // One turn cannot make more transactions than may wait for the log.
         let may_fill_up = room.disk > Shortage::None || room.log_bytes < self.config.unlogged_bytes_max as u64;
         let now = out.host().mono();
@@ -178,17 +185,20 @@ impl<O: Outside> Member<O> {
         }
         self.announce(out, shortage);
         if may_hand_over && room.disk > Shortage::None {
-            return self.hand_over_for_room(out);
+            self.full_disk.handed_over_at = Some(now);
+            self.begin_handover(Successor::Elected, now);
+            return;
         }
         if absent_may_help && self.is_time_to_make_way(now) {
-            return self.ask_peer(out, Peer::hand_over);
+            self.begin_handover(Successor::Elected, now);
+            return;
         }
         if (core::mem::take(&mut self.room_reports.wants_txn) || own.wants_txn) && !is_handing_over {
             self.node.advance_zxid(out.host().now());
         }
-        Ok(())
     }
 
+    /// Hands over without waiting for the last requests of the learners, for which there is no room.
     pub(crate) fn hand_over_for_room(&mut self, out: &mut O) -> Result<(), Stopped> {
         self.full_disk.handed_over_at = Some(out.host().mono());
         self.ask_peer(out, Peer::hand_over)
@@ -208,12 +218,7 @@ impl<O: Outside> Member<O> {
     /// Returns whether the voters that are not connected could complete a quorum with room under another leader. They
     /// may be running, and only unable to reach this server.
     fn absent_may_help(&self, leader: &Leader) -> bool {
-        let is_full = |sid| {
-            self.room_reports
-                .of(sid)
-                .is_some_and(|learner| learner.report.shortage >= Shortage::Disk)
-        };
-        let may_have_room = |sid| sid != self.config.sid && !is_full(sid);
+        let may_have_room = |sid| sid != self.config.sid && !self.room_reports.is_full(sid);
         let members = self.peer.members();
         members.all_quorums(may_have_room) && !members.all_quorums(|sid| may_have_room(sid) && follows(leader, sid))
     }

@@ -30,12 +30,13 @@ pub(crate) struct Looking {
 }
 
 impl<O: Outside> Member<O> {
-    /// Stops leading, following or observing. Disconnects the clients and prepares for the next election.
+    /// Stops leading, following or observing. Holds the clients and prepares for the next election.
     pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
-        // Send the replies for committed transactions before disconnecting the clients. Some may still be unsent,
+        // Send the replies for committed transactions before holding the clients. Some may still be unsent,
         // because a leader that is handing over steps down as soon as its last transaction commits.
         self.commit(out)?;
+        self.has_handed_over = self.end_handover(out);
         self.stop_serving(out);
         // If this voter has transactions that are only in memory, discard them by reloading from disk. Its vote must
         // not be based on transactions that it could lose in a crash.
@@ -96,8 +97,8 @@ impl<O: Outside> Member<O> {
     pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
         // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
-        self.peer
-            .yield_leadership(out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono()));
+        let lacks_room = out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono());
+        self.peer.yield_leadership(lacks_room || self.has_handed_over);
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let read_only_at = out.host().mono().plus(grace_ms);
         self.duty = Duty::Looking(Looking {
@@ -148,10 +149,17 @@ impl<O: Outside> Member<O> {
             self.serve(out, role, |node, replica, now| node.begin_learning(replica, epoch, now));
         }
         out.note(Event::Serving(epoch));
+        self.unpark_requests(out);
         self.release_early_clients(out);
     }
 
     fn serve(&mut self, out: &mut O, role: MemberRole, begin: impl FnOnce(&mut Node<Conn<O>>, &Replica, Now)) {
+        // Source: `Leader.lead`.
+        let serves = role != MemberRole::Leader || self.config.leader_serves;
+        if !serves || role == MemberRole::ReadOnly {
+            self.end_hold(out);
+        }
+        self.watch_hold(out);
         let now = out.host().now();
         self.begin_leases(out, role);
         let version = Zxid(self.peer.members().committed().version.0);
@@ -160,9 +168,13 @@ impl<O: Outside> Member<O> {
             .change(|replica, _, _| replica.tree_mut().set_config(text, version, now.wall));
         out.host().read(|replica, _| begin(node, replica, now));
         self.inform_node();
-        // Source: `Leader.lead`.
-        let serves = role != MemberRole::Leader || self.config.leader_serves;
-        out.host().change(|replica, _, _| replica.set_serving(serves));
+        self.holding.until = None;
+        // Under one lock, so that no read overtakes the events of held clients.
+        let abandoned = out.host().change(|replica, _, outputs| {
+            replica.set_serving(serves);
+            self.node.resume_clients(now, outputs)
+        });
+        out.host().abandoned(abandoned);
         self.role = role;
         out.note(Event::Role(role));
     }
@@ -172,15 +184,10 @@ impl<O: Outside> Member<O> {
         if self.role != MemberRole::Looking {
             self.early_clients.leader_lost(out.host().mono());
         }
-        self.role = MemberRole::Looking;
+        let ended = core::mem::replace(&mut self.role, MemberRole::Looking);
         out.note(Event::Role(MemberRole::Looking));
         out.host().change(|replica, _, _| replica.set_serving(false));
-        let node = &mut self.node;
-        let abandoned = out.host().read(|_, outputs| node.end_role(outputs));
-        out.host().abandoned(abandoned);
-        // Remove all watches. Before the next election, this server may apply uncommitted transactions, which must not
-        // trigger notifications.
-        out.host().forget_all_watches();
+        self.hold_clients(out, ended);
     }
 
     /// Ends the wait for all clients that connected while there was no leader. If the server is now ready for clients,

@@ -99,7 +99,7 @@ pub trait Outputs<C> {
     fn close(&mut self, conn: &C, close: Close);
 
     /// Reports a newly applied transaction, before the client gets its reply. Transactions applied while the server has
-    /// no leader are not reported, because they may be uncommitted.
+    /// no leader may be uncommitted. Only those of held clients are reported, once they are confirmed.
     fn applied(&mut self, record: &TxnRecord, outcome: &Outcome) {
         let _ = (record, outcome);
     }

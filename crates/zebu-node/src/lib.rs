@@ -37,6 +37,7 @@ pub use container::ContainerConfig;
 pub use host::{Host, Progress, Stopped};
 pub use log_batch::LogBatch;
 pub use node::forwarded::for_any_leader;
+pub use node::hold::HoldFault;
 pub use node::learn::AppendError;
 pub use node::reconfig::{Membership, ReconfigRefusal};
 pub use node::requests::{Abandoned, ClientRequests, SessionRequest, needs_node};

@@ -5,6 +5,7 @@
 //! each fault's source.
 
 use zebu_member::Fault;
+use zebu_node::HoldFault;
 use zebu_zab::Remedy;
 
 /// A fault that can be injected into a simulated server.
@@ -134,6 +135,30 @@ pub enum Bug {
     PingsTrusted,
     /// A server waits for its disk without telling the others why it is silent.
     WriteUnannounced,
+    /// A server without a leader answers the reads of held clients, from a tree with uncommitted transactions.
+    HeldReadAnswered,
+    /// Held clients receive replies and events before a leader has confirmed their transactions.
+    HeldOutputSentEarly,
+    /// Held clients receive their events twice.
+    HeldEventsDoubled,
+    /// Held clients lose their watches.
+    HeldWatchesLost,
+    /// Clients stay connected while the tree is replaced or cut back.
+    HeldAcrossTrees,
+    /// Clients are held for longer than the setting allows.
+    HeldTooLong,
+    /// A connection continues although one of its writes was lost with the leader.
+    UncertainWriteHeld,
+    /// A connection continues although its session has ended during the hold.
+    EndedSessionHeld,
+    /// A connection continues although its session has moved, because the leader has not recorded the move.
+    MovedSessionHeld,
+    /// The requests that have waited for a leader are carried out in reverse order.
+    ParkedReordered,
+    /// The requests that have waited for a leader are carried out twice.
+    ParkedRepeated,
+    /// A learner continues to forward requests while its leader hands over.
+    ForwardedAfterPause,
     /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,
     /// A server whose disk was nearly full refuses writes until it is restarted.
@@ -173,6 +198,16 @@ impl Bug {
             Self::LeaseIgnored => Some(Fault::IgnoresLeases),
             Self::PingsTrusted => Some(Fault::TrustsPings),
             Self::WriteUnannounced => Some(Fault::WritesUnannounced),
+            Self::HeldOutputSentEarly => Some(Fault::InHold(HoldFault::SendsEarly)),
+            Self::HeldWatchesLost => Some(Fault::ForgetsHeldWatches),
+            Self::HeldAcrossTrees => Some(Fault::HoldsAcrossTrees),
+            Self::HeldTooLong => Some(Fault::HoldsTooLong),
+            Self::UncertainWriteHeld => Some(Fault::InHold(HoldFault::KeepsUncertain)),
+            Self::EndedSessionHeld => Some(Fault::InHold(HoldFault::KeepsEnded)),
+            Self::MovedSessionHeld => Some(Fault::ForgetsMoves),
+            Self::ParkedReordered => Some(Fault::ReordersParked),
+            Self::ParkedRepeated => Some(Fault::RepeatsParked),
+            Self::ForwardedAfterPause => Some(Fault::ForwardsAfterPause),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
             _ => None,
         }
@@ -191,7 +226,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 58] = [
+    pub const ALL: [Self; 70] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -242,6 +277,18 @@ impl Bug {
         Self::LeaseIgnored,
         Self::PingsTrusted,
         Self::WriteUnannounced,
+        Self::HeldReadAnswered,
+        Self::HeldOutputSentEarly,
+        Self::HeldEventsDoubled,
+        Self::HeldWatchesLost,
+        Self::HeldAcrossTrees,
+        Self::HeldTooLong,
+        Self::UncertainWriteHeld,
+        Self::EndedSessionHeld,
+        Self::MovedSessionHeld,
+        Self::ParkedReordered,
+        Self::ParkedRepeated,
+        Self::ForwardedAfterPause,
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,

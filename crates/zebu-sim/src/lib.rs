@@ -31,6 +31,7 @@
 //!   if there is no such quorum.
 //! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
 //! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
+//! * I16: a held connection receives nothing. It is closed in time, and if its session has moved or ended.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -82,6 +83,11 @@ pub struct Plan {
     /// Whether a minority of the voters is impaired after the random faults, while the others must serve. Needs a fixed
     /// membership without groups.
     pub has_lasting_faults: bool,
+    /// Whether most faults change the leader, while clients set persistent watches and leave connections behind on which
+    /// requests arrive late.
+    pub has_leader_changes: bool,
+    /// `holdClientsMs`.
+    pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
     pub faulty_ms: u64,
     /// Maximum time between faults, in virtual milliseconds.
@@ -114,7 +120,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 23] = [
+    pub const ALL: [(&str, Self); 25] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -294,6 +300,16 @@ impl Plan {
                 ..Self::DEFAULT
             },
         ),
+        ("held", Self::HELD),
+        (
+            "held-with-observers",
+            Self {
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                ..Self::HELD
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -303,6 +319,15 @@ impl Plan {
             },
         ),
     ];
+
+    const HELD: Self = Self {
+        has_leader_changes: true,
+        clients: 6,
+        faulty_ms: 7000,
+        fault_ms_max: 1000,
+        request_ms_max: 50,
+        ..Self::DEFAULT
+    };
 
     const LASTING: Self = Self {
         has_lasting_faults: true,
@@ -327,6 +352,8 @@ impl Plan {
         observers_write_log: true,
         is_mixed: false,
         has_lasting_faults: false,
+        has_leader_changes: false,
+        hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
         low_disk_ms_max: None,
@@ -394,6 +421,8 @@ pub struct Report {
     pub renewals: u64,
     /// Number of times a client was told that its session had expired.
     pub expirations: u64,
+    /// Number of times that a connection outlived the role of its server.
+    pub held: u64,
     /// Watch events.
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
@@ -431,6 +460,7 @@ impl Report {
         self.sessions += other.sessions;
         self.renewals += other.renewals;
         self.expirations += other.expirations;
+        self.held += other.held;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use zebu_node::{Answered, Close, ConnId, Connection, Outputs, Rope, SessionHandle, WatchAccess, WatchTable};
 use zebu_proto::client::ConnectResponse;
-use zebu_proto::{Epoch, Id, Millis, SessionId};
+use zebu_proto::{Epoch, Id, Millis, SessionId, Xid};
 
 use crate::Bug;
 
@@ -107,6 +107,22 @@ impl Outbox {
     /// Removes and returns the oldest output, with the epoch in which the server sent it.
     pub(crate) fn pop(&mut self) -> Option<(ConnId, Option<Epoch>, ToClient)> {
         self.to_client.pop_front()
+    }
+
+    /// Returns the number of replies and events that wait to be sent.
+    pub(crate) fn frames(&self) -> usize {
+        self.to_client
+            .iter()
+            .filter(|(.., output)| matches!(output, ToClient::Bytes(_)))
+            .count()
+    }
+
+    /// Injects a fault: sends the waiting events once more.
+    pub(crate) fn double_events(&mut self) {
+        let xid = Xid::NOTIFICATION.0.to_be_bytes();
+        let mut events = self.to_client.clone();
+        events.retain(|(.., output)| matches!(output, ToClient::Bytes(bytes) if bytes.get(4..8) == Some(&xid)));
+        self.to_client.append(&mut events);
     }
 
     /// Sends frames on a connection.

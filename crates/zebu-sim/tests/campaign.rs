@@ -160,6 +160,14 @@ fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
     }
 }
 
+#[test]
+fn connections_outlive_changes_of_leader() {
+    for (name, seeds) in [("held", 100), ("held-with-observers", 40)] {
+        let total = campaign(name, seeds);
+        assert!(total.held > seeds * 5 && total.hand_overs > seeds, "{total:?}");
+    }
+}
+
 /// Regression test for seeds that failed in earlier campaigns, including these:
 ///
 /// - 84443: a leader was slow to learn that a quorum had stored its history, and the checker reported a false
@@ -228,7 +236,7 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 40] = [
+const SOON: [(Bug, &str, u64); 49] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
@@ -264,6 +272,15 @@ const SOON: [(Bug, &str, u64); 40] = [
     (Bug::LostListKept, "observers-without-log-get-votes", 90),
     (Bug::LoggedListReplaced, "changing-fast", 30),
     (Bug::LateWritePassedOn, "observer-masters", 160),
+    (Bug::HeldReadAnswered, "held", 200),
+    (Bug::HeldOutputSentEarly, "held", 200),
+    (Bug::HeldEventsDoubled, "held", 200),
+    (Bug::HeldWatchesLost, "held", 200),
+    (Bug::HeldAcrossTrees, "held", 200),
+    (Bug::HeldTooLong, "held", 200),
+    (Bug::UncertainWriteHeld, "held", 200),
+    (Bug::ParkedReordered, "held", 200),
+    (Bug::ParkedRepeated, "held", 200),
     (Bug::RoomIgnored, "low-disks", 20),
     (Bug::RoomUnnoticed, "low-disks", 20),
     (Bug::LowLeaderGivesUp, "low-disks", 20),
@@ -307,6 +324,9 @@ fn every_injectable_bug_is_covered() {
         Bug::LeaseIgnored,
         Bug::PingsTrusted,
         Bug::WriteUnannounced,
+        Bug::EndedSessionHeld,
+        Bug::MovedSessionHeld,
+        Bug::ForwardedAfterPause,
         Bug::DeafLeaderStands,
         Bug::LonelyWinnerIgnored,
         Bug::StalledLeaderStays,

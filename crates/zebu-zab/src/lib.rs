@@ -31,7 +31,7 @@ mod vote;
 pub use catch_up::{LogRead, SyncLimits};
 pub use election::{ElectionTimes, Outgoing};
 pub use history::{LogPart, Proposal, RecentHistory, follows};
-pub use leader::{Leader, LeaderEffect, LearnerId, OwnHistory, RETIRED, SyncId, Times};
+pub use leader::{HANDED_OVER, Leader, LeaderEffect, LearnerId, OwnHistory, RETIRED, SyncId, Times};
 pub use learner::{LEADER_LOST, Learner, LearnerEffect};
 pub use members::Members;
 pub use observer_master::ObserverMaster;

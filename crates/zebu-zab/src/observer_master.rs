@@ -117,6 +117,11 @@ impl ObserverMaster {
         (!self.observers.is_empty()).then_some(self.next_ping)
     }
 
+    /// Sends the next pings no later than `at`.
+    pub(crate) fn ping_by(&mut self, at: Millis) {
+        self.next_ping = self.next_ping.min(at);
+    }
+
     /// Returns whether connection `id` belongs to one of this server's observers.
     pub(crate) fn has_observer(&self, id: LearnerId) -> bool {
         self.observers.contains_key(&id)

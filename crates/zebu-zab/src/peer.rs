@@ -5,6 +5,7 @@
 
 mod configuration;
 mod electing;
+mod handover;
 mod waiting;
 
 use alloc::sync::Arc;
@@ -19,7 +20,7 @@ use self::waiting::Wait;
 use crate::catch_up::{LogRead, SyncLimits};
 use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
 use crate::history::{LogPart, Proposal, RecentHistory};
-use crate::leader::{Leader, LeaderEffect, LearnerId, OwnHistory, QUORUM_LOST, SyncId, Times};
+use crate::leader::{HANDED_OVER, Leader, LeaderEffect, LearnerId, OwnHistory, QUORUM_LOST, SyncId, Times};
 use crate::learner::{Identity, Learner, LearnerEffect};
 use crate::members::{Members, may_stay};
 use crate::observer_master::{FollowerState, ObserverMaster};
@@ -97,8 +98,10 @@ pub struct Peer {
     role: Role,
     /// Set once this server has connected to the winner of the last election.
     wait: Option<Wait>,
-    /// The successor that the previous leader designated during a reconfiguration.
+    /// The successor that the previous leader designated during a reconfiguration or a handover.
     named: Option<Sid>,
+    /// See [`Peer::heirs`].
+    heirs: Vec<Sid>,
     is_untrusted: bool,
     reads_log: bool,
     /// The interval between pings to learners.
@@ -185,6 +188,7 @@ impl Peer {
             own,
             role: Role::Settling(Some(recent)),
             named: None,
+            heirs: Vec::new(),
             wait: None,
             reads_log: false,
             sync_limits: SyncLimits::default(),
@@ -498,6 +502,15 @@ impl Peer {
         }
     }
 
+    /// Sends the next pings to the learners no later than `at`.
+    pub fn ping_by(&mut self, at: Millis) {
+        match &mut self.role {
+            Role::Leading(leader) => leader.ping_by(at),
+            Role::Learning(_, observers) => observers.ping_by(at),
+            Role::Settling(_) | Role::Looking(_) => {}
+        }
+    }
+
     /// Reports that the connection to a learner was closed.
     pub fn learner_lost(&mut self, id: LearnerId, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.lost(id, effects));
@@ -573,13 +586,6 @@ impl Peer {
             }),
             Role::Settling(_) | Role::Looking(_) => {}
         }
-    }
-
-    /// Makes the leader step down gracefully. The leader waits up to one tick for all proposals to be committed and to
-    /// reach every follower, and then emits [`Effect::Settle`]. Do not propose anything after this call (see
-    /// [`Leader::is_handing_over`]). Does nothing on other servers, which can be stopped at any time.
-    pub fn hand_over(&mut self, now: Millis, out: &mut Effects) {
-        self.lead(out, |leader, effects| leader.hand_over(now, effects));
     }
 
     /// Starts handling a client's `sync` request. [`LeaderEffect::Synced`] is emitted once all earlier proposals are
@@ -727,10 +733,14 @@ impl Peer {
                 if why == QUORUM_LOST {
                     self.election.quorum_lost(leader.has_dropped_voter());
                 }
+                self.heirs = leader.heirs();
                 Some(leader.into_history())
             }
             Role::Learning(learner, _) => {
-                self.election.given_up(learner.leader());
+                // After a handover, no election follows in which the old leader could show that it still runs.
+                if why != HANDED_OVER {
+                    self.election.given_up(learner.leader());
+                }
                 learner.into_history()
             }
             Role::Settling(history) => history,

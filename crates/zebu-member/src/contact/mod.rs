@@ -23,6 +23,8 @@ use crate::outside::{Event, MemberRole, Outside};
 
 /// The bit in a learner's protocol version by which it offers to exchange beats.
 const EXCHANGES_BEATS: i32 = 0x2000;
+/// The delay of the first beats on a link. Learners that join together share them.
+const FIRST_BEATS_MS: u64 = 5;
 
 /// What a member knows of its contact with the other servers.
 #[derive(Debug)]
@@ -123,6 +125,10 @@ impl<O: Outside> Member<O> {
         let at = match role {
             MemberRole::ReadOnly | MemberRole::Looking => None,
             MemberRole::Leader => Some(now),
+            // The leader may have counted the timeouts of held clients for a while, and has no report of them yet.
+            MemberRole::Follower | MemberRole::Observer if self.node.has_connections() => {
+                self.contact.as_ref().and_then(|contact| contact.confirmed_at)
+            }
             MemberRole::Follower | MemberRole::Observer => Some(now.plus(self.slack_ms())),
         };
         self.confirm(out, at);
@@ -311,6 +317,10 @@ impl<O: Outside> Member<O> {
                 let (Some(link), Some(beat)) = (contact.learners.get_mut(&id), Beat::decode(*zxid)) else {
                     return false;
                 };
+                if link.reported.is_none() {
+                    // The leases of the clients that the learner has held need a first report, and its confirmation.
+                    self.peer.ping_by(out.host().mono().plus(FIRST_BEATS_MS));
+                }
                 link.limit_ms = beat.limit_ms;
                 link.reported = beat.time.map(|time| (time, out.host().mono())).or(link.reported);
                 beat.time.is_none()

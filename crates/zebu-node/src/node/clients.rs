@@ -3,10 +3,12 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 
-use zebu_proto::{Millis, SessionId, Zxid};
+use zebu_proto::txn::{Txn, TxnRecord};
+use zebu_proto::{Epoch, Millis, SessionId, Zxid};
 use zebu_tree::Tree;
 
-use super::requests::{PendingKind, Queued};
+use super::hold::shows_move;
+use super::requests::{Abandoned, PendingKind, Queued, Requester, answers};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::{Expired, SessionTracker};
 
@@ -22,9 +24,18 @@ pub(super) struct Client<C> {
     pub(super) queue: VecDeque<Queued>,
     /// Whether a request was left out ([`PendingKind::CutOff`]). No later request of the connection may take effect.
     pub(super) is_cut_off: bool,
+    /// Whether the history shows that the session has a newer connection. Only the current leader would refuse the
+    /// writes of this one.
+    pub(super) has_moved: bool,
 }
 
 impl<C> Client<C> {
+    /// Counts the queued requests, which will get no reply.
+    pub(super) fn abandon(&self, abandoned: &mut Abandoned) {
+        let requests = self.queue.iter().filter(|queued| queued.kind.is_request());
+        requests.for_each(|queued| abandoned.add(queued.bytes));
+    }
+
     /// Removes the first request from the queue. Frees the queue's memory when it becomes empty.
     pub(super) fn next(&mut self) -> Option<Queued> {
         let queued = self.queue.pop_front();
@@ -35,8 +46,8 @@ impl<C> Client<C> {
     }
 }
 
-/// A server's clients and their sessions. This state is discarded when the server's role changes, for example when it
-/// loses its leader.
+/// A server's clients and their sessions. This state is discarded when the server's role changes, unless the clients
+/// are held.
 pub(super) struct Clients<C> {
     /// Global sessions, which are known to all servers.
     pub(super) sessions: SessionTracker,
@@ -72,14 +83,25 @@ impl<C: Connection> Clients<C> {
         }
     }
 
-    /// Creates an empty client list that tracks the sessions in `tree`. All sessions start with their full timeout.
-    pub(super) fn with_sessions_of(tree: &Tree, tick_ms: u64, now: Millis) -> Self {
-        let mut clients = Self::new(tick_ms);
+    /// Tracks the sessions in `tree`, each with its full timeout, and forgets the syncs of the previous role.
+    pub(super) fn begin_role(&mut self, tree: &Tree, tick_ms: u64, now: Millis) {
+        let before = core::mem::replace(&mut self.sessions, SessionTracker::new(tick_ms));
+        self.syncs.clear();
         for (session, timeout_ms) in tree.sessions() {
             let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-            clients.sessions.add(session, timeout_ms, now);
+            // A held connection shares its handle. It cannot continue if it has dropped requests because the session was
+            // closing, or if it has negotiated a timeout that the new leader does not know.
+            match before.handle(session) {
+                Some(handle) if !handle.is_closing() && handle.timeout_ms() == timeout_ms => {
+                    handle.touch(now);
+                    self.sessions.adopt(handle.clone());
+                }
+                _ => {
+                    self.bound.remove(&session);
+                    self.sessions.add(session, timeout_ms, now);
+                }
+            }
         }
-        clients
     }
 
     /// Adds a connection and makes it the session's active connection. `last` is the latest transaction known to this
@@ -90,6 +112,7 @@ impl<C: Connection> Clients<C> {
             since: last,
             queue: VecDeque::new(),
             is_cut_off: false,
+            has_moved: false,
         });
         let key = match self.free.pop() {
             Some(key) => {
@@ -160,6 +183,27 @@ impl<C: Connection> Clients<C> {
     pub(super) fn of_session(&self, session: SessionId) -> Option<(Key, &Client<C>)> {
         let key = self.key(*self.bound.get(&session)?)?;
         Some((key, self.get(key)?))
+    }
+
+    /// Returns the client whose oldest request has caused `record`, and notes if the record shows instead that the
+    /// session has moved. `epoch` is that of the leader which has received the requests.
+    pub(super) fn requester_of(&mut self, record: &TxnRecord, epoch: Epoch) -> Option<Requester> {
+        let header = &record.header;
+        let key = self.key(*self.bound.get(&header.session)?)?;
+        let client = self.get_mut(key).filter(|client| client.since < header.zxid)?;
+        let asked = client.queue.front().filter(|front| match &front.kind {
+            PendingKind::Connect { session, .. } => {
+                *session == header.session && matches!(record.txn, Txn::CreateSession { .. })
+            }
+            PendingKind::Write(_) => header.zxid.epoch() <= epoch && answers(record, front.xid, front.op),
+            _ => false,
+        });
+        client.has_moved |= asked.is_none() && shows_move(record);
+        asked.map(|front| Requester {
+            key,
+            conn: client.conn.id(),
+            bytes: Some(front.bytes),
+        })
     }
 
     /// Detaches a session from its connection. Returns the connection's client.

@@ -13,6 +13,7 @@ use super::closing::ENDING_TIMEOUT_MS;
 use super::connect::response;
 use super::deciding::Deciding;
 use super::history::InFlight;
+use super::hold::HoldFault;
 use super::reply::encode_reply;
 use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
@@ -76,6 +77,22 @@ impl<C: Connection> Node<C> {
         outputs: &mut impl Outputs<C>,
         limit: usize,
     ) {
+        match self.withheld.take_if(|_| !self.common.has(HoldFault::SendsEarly)) {
+            Some(mut withheld) => {
+                self.commit_to(replica, watches, &mut withheld, limit);
+                self.withheld = Some(withheld);
+            }
+            None => self.commit_to(replica, watches, outputs, limit),
+        }
+    }
+
+    fn commit_to(
+        &mut self,
+        replica: &mut Replica,
+        watches: &mut WatchTable<C>,
+        outputs: &mut impl Outputs<C>,
+        limit: usize,
+    ) {
         while let Some(key) = self.common.clients.next_ready() {
             self.common.answer_reads(key, replica, watches, outputs);
         }
@@ -104,8 +121,9 @@ impl<C: Connection> Node<C> {
         let zxid = record.header.zxid;
         let common = &mut self.common;
         let requester = match &mut self.duty {
-            Duty::Learning(learning) => learning.requester_of(&common.clients, record),
-            Duty::Deciding(_) | Duty::ReadOnly | Duty::Looking => *requester,
+            Duty::Learning(learning) => learning.requester_of(&mut common.clients, record),
+            Duty::Looking => common.clients.requester_of(record, common.history.begun.epoch()),
+            Duty::Deciding(_) | Duty::ReadOnly => *requester,
         };
         let mut notifier = WatchNotifier {
             watches: &mut *watches,
@@ -117,7 +135,7 @@ impl<C: Connection> Node<C> {
         let marks_session = matches!(record.txn, Txn::CreateSession { timeout_ms } if timeout_ms == ENDING_TIMEOUT_MS)
             && replica.tree.session_timeout(record.header.session).is_some();
         let outcome = replica.tree.apply(record, &mut notifier);
-        if !matches!(self.duty, Duty::Looking) {
+        if !matches!(self.duty, Duty::Looking) || requester.is_some() {
             outputs.applied(record, &outcome);
         }
         common.history.applied = zxid;
@@ -178,6 +196,7 @@ impl<C: Connection> Node<C> {
                 leading.owners.remove(&session);
             }
             Duty::Learning(learning) => learning.session_closed(session),
+            Duty::Looking if common.has(HoldFault::KeepsEnded) => return,
             Duty::Deciding(_) | Duty::ReadOnly | Duty::Looking => {}
         }
         common.clients.session_closed(session, asked_by, outputs);
@@ -249,6 +268,7 @@ impl<C: Connection> Common<C> {
             // The client has moved to another server. Close this connection so that its remaining requests cannot take
             // effect after those sent to the other server. Source: `FinalRequestProcessor`, ZOOKEEPER-710.
             PendingKind::Write(_) if is_moved(&record.txn) => {
+                client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
             PendingKind::Write(create2) => {
@@ -368,7 +388,7 @@ fn changed_nodes(record: &TxnRecord, replica: &Replica) -> usize {
 
 /// Returns whether a request was refused because its session has moved to another server. For a multi request, Java
 /// leaders report this error in the result of one of its operations.
-fn is_moved(txn: &Txn) -> bool {
+pub(super) fn is_moved(txn: &Txn) -> bool {
     let is_refused = |txn: &Txn| matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code());
     match txn {
         Txn::Multi(elements) => elements.iter().any(is_refused),

@@ -84,9 +84,13 @@ impl Deciding {
 
     /// Records that a session's client is connected to this server.
     pub(super) fn owned_here(&mut self, session: SessionId) {
+        self.set_owner(session, Owner::Here);
+    }
+
+    fn set_owner(&mut self, session: SessionId, owner: Owner) {
         // Only a leader tracks which server owns each session. A standalone server owns them all.
         if let Some(leading) = &mut self.leading {
-            leading.owners.insert(session, Owner::Here);
+            leading.owners.insert(session, owner);
         }
     }
 
@@ -134,6 +138,7 @@ impl Deciding {
         let Some(handle) = renewed else {
             return refuse(conn, request.read_only, false, outputs);
         };
+        self.record_move(common, session, now);
         self.owned_here(session);
         common.resume(conn, &handle, request.read_only.map(|_| false), None, outputs);
     }
@@ -219,7 +224,7 @@ impl<C: Connection> Node<C> {
         now: Now,
         outputs: &mut impl Outputs<C>,
     ) -> bool {
-        let Some(leading) = self.duty.leading() else {
+        let Duty::Deciding(deciding @ Deciding { leading: Some(_), .. }) = &mut self.duty else {
             return false;
         };
         let clients = &mut self.common.clients;
@@ -227,7 +232,8 @@ impl<C: Connection> Node<C> {
         let is_valid = clients.sessions.renew(session, timeout_ms, now.mono).is_some();
         if is_valid {
             clients.close(session, outputs);
-            leading.owners.insert(session, Owner::Learner(learner));
+            deciding.record_move(&mut self.common, session, now);
+            deciding.set_owner(session, Owner::Learner(learner));
         }
         is_valid
     }

@@ -11,14 +11,14 @@ use bytes::Bytes;
 use zebu_proto::client::Request;
 use zebu_proto::jute::{DecodeError, Write as _};
 use zebu_proto::quorum::LearnerMessage;
-use zebu_proto::txn::{Txn, TxnRecord};
+use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Id, Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::{Client, Clients};
 use super::connect::refuse;
 use super::forwarded::safe_for_any_leader;
 use super::reply::Create2Elements;
-use super::requests::{PendingKind, Requester, SessionRequest};
+use super::requests::{PendingKind, Requester, SessionRequest, answers};
 use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
 use crate::arena::Arena;
 use crate::connection::{Close, ConnId, Connection, Outputs};
@@ -83,14 +83,16 @@ pub(super) struct Learning<C> {
     left_behind: BTreeMap<SessionId, VecDeque<(Xid, i32)>>,
     /// Reconnected clients waiting for the leader to confirm their sessions.
     revalidating: Revalidations<C>,
-    /// Tracks which server each client last connected to: this server or one of its observers. Only sessions that an
-    /// observer has asked to revalidate are tracked.
+    /// Tracks which server each client last connected to: this server or one of its observers. Only sessions that were
+    /// resumed here, or that an observer has asked about, are tracked.
     owners: BTreeMap<SessionId, Owner>,
     /// Time up to which client activity has been reported to the leader.
     reported_until: Millis,
     /// Sessions whose clients have disconnected, but whose latest activity has not been reported to the leader yet.
     /// Each entry includes the session timeout in milliseconds.
     departed: Vec<(SessionId, u64)>,
+    /// The timeout of each session that the leader was asked to create, until its transaction is applied.
+    creating: BTreeMap<SessionId, i32>,
     /// Time of the last connect request.
     pub(super) seen_at: Millis,
 }
@@ -109,12 +111,14 @@ impl<C: Connection> Learning<C> {
             owners: BTreeMap::new(),
             reported_until: Millis(0),
             departed: Vec::new(),
+            creating: BTreeMap::new(),
             seen_at: now,
         }
     }
 
     /// Asks the leader to create a session.
     pub(super) fn create_session(&mut self, session: SessionId, timeout_ms: i32) {
+        self.creating.insert(session, timeout_ms);
         self.forwards.push(LearnerMessage::Request {
             session,
             cxid: Xid(0),
@@ -172,8 +176,9 @@ impl<C: Connection> Learning<C> {
             read_only: request.read_only,
         };
         self.revalidating.insert(session, waiting);
-        if let Some(owner) = self.owners.get_mut(&session) {
-            *owner = Owner::Here;
+        // An observer may have held the previous connection, without this server's knowledge.
+        if self.owners.contains_key(&session) || clients.sessions.handle(session).is_some() {
+            self.owners.insert(session, Owner::Here);
         }
         self.forwards.push(LearnerMessage::Revalidate { session, timeout_ms });
     }
@@ -263,12 +268,10 @@ impl<C: Connection> Learning<C> {
     /// One race remains. If the old server forwards a write after the leader has replied to REVALIDATE, the leader
     /// rejects the write with an error transaction. A new request with the same xid may then receive that error instead
     /// of its real result.
-    pub(super) fn requester_of(&mut self, clients: &Clients<C>, record: &TxnRecord) -> Option<Requester> {
-        let answers = |xid: Xid, op: i32| {
-            xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
-        };
+    pub(super) fn requester_of(&mut self, clients: &mut Clients<C>, record: &TxnRecord) -> Option<Requester> {
+        self.creating.remove(&record.header.session);
         if let Some(left_behind) = self.left_behind.get_mut(&record.header.session)
-            && left_behind.front().is_some_and(|(xid, op)| answers(*xid, *op))
+            && left_behind.front().is_some_and(|(xid, op)| answers(record, *xid, *op))
         {
             left_behind.pop_front();
             if left_behind.is_empty() {
@@ -276,23 +279,16 @@ impl<C: Connection> Learning<C> {
             }
             return None;
         }
-        let (key, client) = clients.of_session(record.header.session)?;
-        if record.header.zxid <= client.since {
-            return None;
-        }
-        let front = client.queue.front()?;
-        let is_answer = match &front.kind {
-            PendingKind::Connect { session, .. } => {
-                *session == record.header.session && matches!(record.txn, Txn::CreateSession { .. })
-            }
-            PendingKind::Write(_) => answers(front.xid, front.op),
-            _ => false,
-        };
-        is_answer.then_some(Requester {
-            key,
-            conn: client.conn.id(),
-            bytes: Some(front.bytes),
-        })
+        clients.requester_of(record, record.header.zxid.epoch())
+    }
+
+    /// Returns the sessions whose handshakes wait for the leader, which already counts their timeouts.
+    fn arriving(&self) -> impl Iterator<Item = (SessionId, u64)> {
+        let resuming = self.revalidating.waiting.iter();
+        let all = resuming
+            .map(|(session, client)| (session, &client.timeout_ms))
+            .chain(&self.creating);
+        all.map(|(session, timeout_ms)| (*session, u64::try_from(*timeout_ms).unwrap_or(0)))
     }
 
     /// Begins a report of active sessions for the leader, or returns `None` if the previous report is too recent.
@@ -405,8 +401,10 @@ impl<C: Connection> Node<C> {
             .duty
             .learning()
             .and_then(|learning| learning.next_report(now, period_ms / ACTIVITY_REPORTS_MAX));
+        let learning = self.duty.learning().filter(|_| report.is_some());
+        let arriving = learning.into_iter().flat_map(|learning| learning.arriving());
         let clients = &self.common.clients;
-        report.into_iter().flat_map(move |(since, departed)| {
+        let known = report.into_iter().flat_map(move |(since, departed)| {
             let connected = clients.all().filter_map(move |client| {
                 let handle = clients.sessions.handle(client.conn.session())?;
                 let is_active = handle.touched() >= since || !client.queue.is_empty();
@@ -414,7 +412,8 @@ impl<C: Connection> Node<C> {
             });
             let is_open = |(session, _): &(SessionId, u64)| clients.sessions.handle(*session).is_some();
             connected.chain(departed.into_iter().filter(is_open))
-        })
+        });
+        known.chain(arriving)
     }
 
     /// Returns the time up to which [`Node::active_sessions`] has reported the activity of sessions.

@@ -2,9 +2,8 @@
 //!
 //! A *local session* exists on only one server, which creates, renews, expires and closes it without a transaction. It
 //! may write like any other session, but must be upgraded to a global session, by a separate transaction, before it can
-//! create an ephemeral node. A server discards its local sessions whenever its role changes, for example when it loses
-//! its leader. If the client reconnects after that, or connects to another server, it is told that its session has
-//! expired.
+//! create an ephemeral node. When a server's role changes, it discards the local sessions whose connections do not
+//! continue. If the client reconnects after that, or connects to another server, it is told that its session has expired.
 //!
 //! A *read-only* server is one that cannot reach a quorum. It serves reads, but not writes, to clients that allow
 //! read-only mode. All sessions that it creates are local.

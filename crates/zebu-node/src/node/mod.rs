@@ -9,8 +9,8 @@
 //! - `history` keeps and logs the transactions in flight.
 //! - `commit` applies committed transactions, in the same way for all roles. `reply` encodes their replies.
 //!
-//! When the server leaves a role, it closes all client connections and drops that role's state, but keeps the
-//! transactions that are in flight.
+//! When the server leaves a role, it drops that role's state, but keeps the transactions that are in flight. It closes
+//! the client connections, or keeps them for the next role (`hold`).
 
 use alloc::vec::Vec;
 
@@ -22,9 +22,11 @@ use self::clients::{Clients, Key};
 use self::closing::ending_sessions;
 use self::deciding::{Deciding, Leading};
 use self::history::History;
+use self::hold::HoldFault;
 use self::learn::Learning;
 use self::reconfig::Membership;
-use self::requests::{Abandoned, PendingKind};
+use self::requests::Abandoned;
+use self::withheld::Withheld;
 use crate::connection::{Close, Connection, Outputs};
 use crate::container::ContainerConfig;
 use crate::host::Host;
@@ -41,6 +43,7 @@ mod deciding;
 mod digests;
 pub(crate) mod forwarded;
 mod history;
+pub(crate) mod hold;
 pub(crate) mod learn;
 mod lease;
 mod local;
@@ -51,6 +54,7 @@ mod reply;
 pub(crate) mod requests;
 pub(crate) mod restore;
 mod sessions_in_flight;
+mod withheld;
 
 /// Settings for sessions and requests.
 #[derive(Clone, Copy, Debug)]
@@ -121,7 +125,7 @@ pub enum NodeRole {
     Looking,
 }
 
-/// Identifies a learner's connection to this server.
+/// Identifies a learner of this server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LearnerKey(pub u64);
 
@@ -142,6 +146,8 @@ enum Owner {
 pub struct Node<C> {
     common: Common<C>,
     duty: Duty<C>,
+    /// The output for the clients, while they are held.
+    withheld: Option<Withheld<C>>,
 }
 
 /// State common to all server roles.
@@ -161,6 +167,10 @@ struct Common<C> {
     log_room_bytes: u64,
     /// See [`Node::limit_writes_until_handover`].
     hands_over_when_full: bool,
+    /// See [`Node::record_moves`].
+    records_moves: bool,
+    /// `None`, except in simulated servers.
+    fault: Option<HoldFault>,
 }
 
 /// State that is specific to a server's current role.
@@ -214,11 +224,11 @@ impl<C: Connection> Common<C> {
         made_by == server_byte(self.config.sid, self.settings.owner_rules) as u64
     }
 
-    /// Resets the client state when the server takes a new role. The server then tracks every session in the tree, but
-    /// has no connected clients.
+    /// Resets the client state when the server takes a new role. The server then tracks every session in the tree, and
+    /// has only the clients that it has held.
     fn begin_role(&mut self, replica: &Replica, now: Now) {
         replica.lead_from(Zxid::ZERO);
-        self.clients = Clients::with_sessions_of(replica.tree(), self.config.tick_ms, now.mono);
+        self.clients.begin_role(replica.tree(), self.config.tick_ms, now.mono);
         ending_sessions(replica.tree()).for_each(|session| self.clients.sessions.set_closing(session));
         self.unfinished_restore = replica.tree().unfinished_restore();
         // Session ids are derived from the wall clock, which may have been set back. Never decrease `next_session`, or
@@ -273,8 +283,11 @@ impl<C: Connection> Node<C> {
                 shortage: Shortage::None,
                 log_room_bytes: u64::MAX,
                 hands_over_when_full: false,
+                records_moves: false,
+                fault: None,
             },
             duty: Duty::Looking,
+            withheld: None,
         }
     }
 
@@ -348,32 +361,33 @@ impl<C: Connection> Node<C> {
     /// Ends the current role, for example because this server has lost its leader or has stepped down. Closes all
     /// client connections without answering their requests. Transactions that are in flight are not discarded.
     pub fn end_role(&mut self, outputs: &mut impl Outputs<C>) -> Abandoned {
+        let mut abandoned = self.leave_duty(outputs);
         let common = &mut self.common;
-        let clients = core::mem::replace(&mut common.clients, Clients::new(common.config.tick_ms));
-        let duty = core::mem::replace(&mut self.duty, Duty::Looking);
-        let mut abandoned = Abandoned::default();
-        for client in clients.all() {
+        for client in core::mem::replace(&mut common.clients, Clients::new(common.config.tick_ms)).all() {
             outputs.close(&client.conn, Close::Now);
-            // Count the requests that will never be answered. Skip writes that this server has already turned into
-            // transactions, because those are counted separately below.
-            let waiting = client.queue.iter();
-            waiting
-                .filter(|queued| matches!(duty, Duty::Learning(_)) || !queued.kind.needs_transaction())
-                .filter(|queued| {
-                    !matches!(
-                        queued.kind,
-                        PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. }
-                    )
-                })
-                .for_each(|queued| abandoned.add(queued.bytes));
+            client.abandon(&mut abandoned);
         }
-        let requesters = common.history.take_requesters();
-        let prepared = requesters.filter_map(|requester| requester.bytes);
-        prepared.for_each(|bytes| abandoned.add(bytes));
+        if let Some(withheld) = self.withheld.take() {
+            withheld.abandon(&mut abandoned);
+        }
+        abandoned
+    }
+
+    /// Drops the state of the role, and detaches the transactions in flight from their clients. Returns the writes among
+    /// them whose connections are gone. The others are still in the queues of their connections.
+    fn leave_duty(&mut self, outputs: &mut impl Outputs<C>) -> Abandoned {
+        let Common { clients, history, .. } = &mut self.common;
+        let duty = core::mem::replace(&mut self.duty, Duty::Looking);
+        let mut requesters: Vec<_> = history.take_requesters().collect();
         if let Duty::Deciding(deciding) = &duty {
-            let closing = deciding.endings.requesters().filter_map(|requester| requester.bytes);
-            closing.for_each(|bytes| abandoned.add(bytes));
+            requesters.extend(deciding.endings.requesters());
         }
+        let mut abandoned = Abandoned::default();
+        let gone = requesters
+            .iter()
+            .filter(|requester| clients.key(requester.conn).is_none());
+        gone.filter_map(|requester| requester.bytes)
+            .for_each(|bytes| abandoned.add(bytes));
         if let Duty::Learning(learning) = &duty {
             learning.waiting().for_each(|conn| outputs.close(conn, Close::Now));
         }

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
+use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::Key;
@@ -144,10 +145,20 @@ impl PendingKind {
         }
     }
 
+    /// Returns whether the entry stands for a request of the client, and not for a part of its handshake.
+    pub(super) const fn is_request(&self) -> bool {
+        !matches!(self, Self::Connect { .. } | Self::EarlierWrites { .. })
+    }
+
     /// Returns whether the request produces a transaction and must wait for it.
     pub(super) const fn needs_transaction(&self) -> bool {
         matches!(self, Self::Write(_) | Self::Connect { .. })
     }
+}
+
+/// Returns whether a transaction of a session can be the result of its write with this xid and opcode.
+pub(super) fn answers(record: &TxnRecord, xid: Xid, op: i32) -> bool {
+    xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
 }
 
 /// Identifies the client request that caused a transaction. The client's connection may have closed since it sent the
@@ -321,9 +332,8 @@ impl<C: Connection> Node<C> {
         if queued.any(|queued| matches!(queued.kind, PendingKind::CloseLocal)) {
             self.common.clients.local.remove(client.conn.session());
         }
-        let learning = self.duty.learning();
-        let is_learning = learning.is_some();
-        if let Some(learning) = learning.filter(|_| was_bound) {
+        let is_deciding = matches!(self.duty, Duty::Deciding(_));
+        if let Some(learning) = self.duty.learning().filter(|_| was_bound) {
             learning.note_left_behind(&client);
             learning.note_departed(&self.common.clients.sessions, &client);
         }
@@ -332,7 +342,7 @@ impl<C: Connection> Node<C> {
             // A learner counts pending writes as abandoned right away, because it will be unable to match their
             // transactions to the closed connection later. A leader or standalone server counts them when it applies
             // them.
-            PendingKind::Write(_) => is_learning,
+            PendingKind::Write(_) => !is_deciding,
             _ => true,
         };
         let unanswered = client.queue.iter().filter(|queued| counts(&queued.kind));

@@ -119,6 +119,7 @@ impl EnsembleDriver {
         match event {
             PeerEvent::Election(event) => return self.handle_election(event),
             PeerEvent::OracleAnswer { may_lead_alone } => member.oracle_answered(out, may_lead_alone)?,
+            PeerEvent::MoveLeader { to, done } => done(member.move_leader(to, out.host.shared.clock.mono())),
             PeerEvent::PortFailed { port } if port == out.port_number => member.port_failed(out)?,
             PeerEvent::LearnerConnected { port, id, link } if port == out.port_number => {
                 out.links.learners.insert(id, link);

@@ -2,7 +2,7 @@
 
 use zebu_member::{Event, MemberRole};
 use zebu_proto::{Epoch, Millis, Sid};
-use zebu_zab::{LEADER_LOST, Peer, RETIRED};
+use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
 
 use super::unserved::{self, OutageReport, Unserved};
 use crate::ops::report::ids;
@@ -173,7 +173,7 @@ fn log_service(shared: &Shared, epoch: Epoch) {
 fn log_end_of_role(shared: &Shared, why: &'static str) {
     if shared.is_stopping() {
         tracing::info!(target: LOG_TARGET, why, "no longer a part of the ensemble");
-    } else if why == LEADER_LOST || why == RETIRED {
+    } else if [LEADER_LOST, RETIRED, HANDED_OVER].contains(&why) {
         // Do not warn yet, because it is normal for a leader to be restarted or replaced. A warning follows if no
         // leader is found soon.
         tracing::info!(target: LOG_TARGET, why, "looking for a leader");

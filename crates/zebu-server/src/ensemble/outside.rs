@@ -401,6 +401,18 @@ impl Outside for ServerOutside {
     fn note(&mut self, event: Event<'_>) {
         self.host.times.member_event(&self.host.shared.stats, &event);
         self.journal.note(&self.host.shared, &event);
+        match event {
+            Event::RoleOver { .. } => self.host.replies.slow.forget(),
+            // Held connections have stopped reading.
+            Event::Serving(_) => self
+                .shared()
+                .clients
+                .conns
+                .lock()
+                .values()
+                .for_each(|conn| conn.wake.notify_one()),
+            _ => {}
+        }
     }
 }
 

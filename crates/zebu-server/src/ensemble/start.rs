@@ -147,6 +147,9 @@ fn peer(config: &Config, data: OwnData) -> Peer {
         .with_epoch_wait(ensemble.epoch_wait_ms_max.map(u64::from))
 }
 
+/// The default of `holdClientsMs`. It leaves time for an election among Java servers, which takes up to about a second.
+const HOLD_CLIENTS_MS: u64 = 3000;
+
 fn member_config(config: &Config, memory: MemoryShares) -> MemberConfig {
     let ensemble = &config.ensemble;
     let tick_ms = u64::from(config.tick_time_ms);
@@ -159,6 +162,7 @@ fn member_config(config: &Config, memory: MemoryShares) -> MemberConfig {
         observer_writes_log: ensemble.sync_enabled,
         leader_serves: ensemble.leader_serves,
         read_only_mode: config.read_only_mode,
+        hold_clients_ms: config.hold_clients_ms.unwrap_or(HOLD_CLIENTS_MS),
         observer_master_port: ensemble.observer_master_port,
         master_timeout_ms: tick_ms * master_timeout_ticks.map_or(1, |ticks| u64::from(ticks.get())),
         observer_election_delay_ms: ensemble.observer_election_delay_ms,

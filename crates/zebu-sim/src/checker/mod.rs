@@ -31,6 +31,8 @@ pub(crate) struct Checker {
     /// that was still unanswered at the reconnect. The value is the zxid and server epoch of the first reply on the new
     /// connection.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
+    /// The payloads of all clients' writes, numbered in the order in which they were sent.
+    sent: BTreeMap<Vec<u8>, usize>,
     leaders: BTreeMap<Epoch, Sid>,
     proposed: BTreeMap<Zxid, (Bytes, Sid)>,
     /// Sessions that a leader has decided to close, each with that leader's epoch. A session is added when another
@@ -265,6 +267,32 @@ impl Checker {
         }
         self.acknowledged.insert(zxid);
         Ok(())
+    }
+
+    /// Records that a client has sent a write.
+    pub(crate) fn write_sent(&mut self, data: Vec<u8>) {
+        self.sent.insert(data, self.sent.len());
+    }
+
+    /// Checks that the writes of each session took effect at most once and in order, whatever their xids were.
+    pub(crate) fn writes_kept_their_order(&self) -> Verdict {
+        let mut last = BTreeMap::new();
+        for (zxid, record) in self.reference.records() {
+            if let Some(number) = record.data.as_ref().and_then(|data| self.sent.get(data))
+                && last.insert(record.session, number) >= Some(number)
+            {
+                return Err(format!("{zxid} repeats a write, or follows a later one: {record:x?}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a session has ended in the history up to `last`.
+    pub(crate) fn has_ended(&self, session: SessionId, last: Zxid) -> bool {
+        self.reference
+            .sessions
+            .closed_by(session)
+            .is_some_and(|zxid| zxid <= last)
     }
 
     /// Records that a write was refused because a disk was nearly full.

@@ -48,6 +48,10 @@ impl Sessions {
         self.open.contains(&session)
     }
 
+    pub(super) fn closed_by(&self, session: SessionId) -> Option<Zxid> {
+        self.closed.get(&session).map(|(_, zxid)| *zxid)
+    }
+
     pub(super) fn ends_in_portions(&self, session: SessionId) -> bool {
         self.marked.contains(&session)
     }

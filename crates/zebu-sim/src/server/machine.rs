@@ -15,7 +15,7 @@ use zebu_node::{
     Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Room, Shortage, Stopped, WatchTable,
 };
 use zebu_proto::quorum::{ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
-use zebu_proto::{Epoch, Sid, Zxid};
+use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
 use zebu_store::{EpochFile, LogRolls, LogWriter, Store, StoreError};
 use zebu_tree::Tree;
@@ -124,6 +124,8 @@ pub(crate) struct Machine {
     pub(crate) role: MemberRole,
     /// The current leader's epoch while this server is serving clients, otherwise `None`.
     pub(crate) serving: Option<Epoch>,
+    /// When this server stopped serving, until it serves again or the end of the hold has been checked.
+    pub(crate) unserved_since: Option<Millis>,
     /// The port that is open for learners, if any.
     pub(crate) port: Option<LearnerPort>,
     /// The number that identifies this server's connection to the leader.
@@ -181,6 +183,7 @@ impl Machine {
             current: own.current_epoch,
             role: MemberRole::Looking,
             serving: None,
+            unserved_since: None,
             port: None,
             connection: 0,
             transfers: BTreeMap::new(),
@@ -406,7 +409,14 @@ impl Host for Machine {
     }
 
     fn change<R>(&mut self, act: impl FnOnce(&mut Replica, &mut WatchTable<Socket>, &mut Outbox) -> R) -> R {
-        act(&mut self.replica, self.watches.get_mut(), &mut self.outbox)
+        let frames = (!self.replica.is_serving()).then(|| self.outbox.frames());
+        let result = act(&mut self.replica, self.watches.get_mut(), &mut self.outbox);
+        let is_silent = frames.is_none_or(|frames| frames == self.outbox.frames());
+        assert!(
+            is_silent || self.replica.is_serving(),
+            "a held client receives output (I16)"
+        );
+        result
     }
 
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
@@ -674,6 +684,9 @@ impl Outside for Machine {
     fn note(&mut self, event: Event<'_>) {
         let step = match event {
             Event::Role(role) => {
+                if role != self.role {
+                    self.unserved_since = (role == MemberRole::Looking).then(|| self.mono());
+                }
                 self.role = role;
                 if role == MemberRole::Looking {
                     self.serving = None;
@@ -682,6 +695,9 @@ impl Outside for Machine {
                 return;
             }
             Event::Serving(epoch) => {
+                if self.bug == Some(Bug::HeldEventsDoubled) {
+                    self.outbox.double_events();
+                }
                 self.serving = Some(epoch);
                 self.outbox.epoch = Some(epoch);
                 let (last, state) = self.state();

@@ -51,6 +51,10 @@ pub(super) struct Client {
     uncertain: Vec<Vec<u8>>,
     /// The watches set on this connection. Maps each path to the zxid at which its watch was set.
     watches: BTreeMap<String, Zxid>,
+    /// The paths in `watches` whose watch is set again by each event.
+    persistent: BTreeSet<String>,
+    /// The connections that the client has left since its last reply.
+    pub(super) left: Vec<ConnId>,
     sent_at: u64,
     received_at: u64,
     /// The client keeps its session but sends nothing until this time.
@@ -129,6 +133,8 @@ impl World {
             waiting: VecDeque::new(),
             uncertain: Vec::new(),
             watches: BTreeMap::new(),
+            persistent: BTreeSet::new(),
+            left: Vec::new(),
             sent_at: 0,
             received_at: 0,
             silent_until: 0,
@@ -194,6 +200,12 @@ impl World {
         match self.random.below(60) {
             0 => return self.hang_up(number),
             1 | 2 => {
+                if let State::Open(conn) = self.clients[number].state
+                    && self.plan.has_leader_changes
+                {
+                    let ms = self.random.below(1000);
+                    self.delay_line(conn, ms);
+                }
                 // Send some requests, break the connection, and reconnect while the requests are still in progress.
                 let mut requests = Vec::new();
                 self.requests_by_chance(number, &mut requests);
@@ -271,6 +283,7 @@ impl World {
                 requests.push(Request::get(shared, false, true));
             }
             16..18 => requests.push(Request::get(shared, self.random.once_in(2), false)),
+            18 if self.plan.has_leader_changes => requests.push(Request::watch(shared)),
             18 => requests.push(Request::exists(shared, true)),
             _ => requests.push(Request::children(QUEUE)),
         }
@@ -293,6 +306,9 @@ impl World {
             frames.length(RequestHeader::BYTES + body.len());
             RequestHeader { xid, op: op.code() }.encode(&mut frames);
             frames.extend_from_slice(&body);
+            if let What::Write { data: Some(data), .. } = &what {
+                self.checker.write_sent(data.clone());
+            }
             client.waiting.push_back(Asked {
                 xid,
                 what,
@@ -315,6 +331,9 @@ impl World {
 
     fn cut_off(&mut self, number: usize) {
         let client = &mut self.clients[number];
+        if let State::Open(conn) = client.state {
+            client.left.push(conn);
+        }
         client.state = State::Away;
         let unanswered = client.waiting.drain(..).filter_map(|asked| match asked.what {
             What::Write { data, .. } => data,
@@ -322,6 +341,7 @@ impl World {
         });
         client.uncertain.extend(unanswered);
         client.watches.clear();
+        client.persistent.clear();
     }
 
     /// Lets a client reconnect, send a ping or abandon its connection, if any of these is due.
@@ -518,6 +538,9 @@ impl World {
             }
             let since = client.watches.remove(event.path);
             let since = since.ok_or_else(|| format!("{event:?} without a watch"))?;
+            if client.persistent.contains(event.path) {
+                client.watches.insert(event.path.to_owned(), header.zxid);
+            }
             return self.checker.event(event.path, since, header.zxid);
         }
         let client = &mut self.clients[number];
@@ -541,6 +564,9 @@ impl World {
         if let Some(epoch) = epoch.filter(|_| asked.xid != Xid::PING && !is_read_only) {
             for data in client.uncertain.drain(..) {
                 self.checker.read_after(data, header.zxid, epoch);
+            }
+            if Some(epoch) == self.checker.newest_epoch() {
+                self.note_moved(number, header.zxid);
             }
         }
         self.judge(number, asked, header, reader, is_read_only)?;
@@ -626,6 +652,11 @@ impl World {
                     ));
                 }
                 self.report.synced_reads += u64::from(is_synced);
+            }
+            What::Watch(path) => {
+                let client = &mut self.clients[number];
+                client.watches.entry(path.clone()).or_insert(zxid);
+                client.persistent.insert(path);
             }
             What::Sync | What::Ping | What::Other => {}
         }

@@ -18,6 +18,9 @@ impl World {
         let count = self.servers.len() as u64;
         let pick = |random: &mut Random| usize::try_from(random.below(count)).unwrap_or(0);
         let (one, other) = (pick(&mut self.random), pick(&mut self.random));
+        if self.plan.has_leader_changes && !self.random.once_in(4) {
+            return self.change_leader(one);
+        }
         match self.random.below(if self.plan.is_mixed { 20 } else { 18 }) {
             0 | 1 => {
                 let is_power_failure = self.random.once_in(2);
@@ -117,7 +120,7 @@ impl World {
     }
 
     /// Breaks some of a server's connections. Both ends notice each break.
-    fn cut_connections(&mut self, index: usize) {
+    pub(super) fn cut_connections(&mut self, index: usize) {
         let side = self.side(index);
         for id in self.connections_of(side) {
             if self.random.once_in(2) {

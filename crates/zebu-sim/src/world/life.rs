@@ -32,6 +32,7 @@ impl World {
             tick_ms: TICK_MS,
             observer_writes_log: self.plan.observers_write_log,
             leader_serves: true,
+            hold_clients_ms: self.plan.hold_clients_ms,
             read_only_mode: self.plan.is_read_only,
             observer_master_port: self.plan.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
             master_timeout_ms: 2000,

@@ -3,6 +3,7 @@
 mod clients;
 mod election;
 mod faults;
+mod holding;
 mod implementation;
 mod lasting;
 mod leases;
@@ -413,6 +414,7 @@ impl World {
     fn check_end(&mut self) -> Outcome<()> {
         let refused = self.checker.refused_writes_had_no_effect();
         let checked = refused.and_then(|()| self.checker.clients_saw_their_earlier_writes());
+        let checked = checked.and_then(|()| self.checker.writes_kept_their_order());
         checked.map_err(|what| self.violation(what))?;
         let wanted = |index: &usize| self.is_wanted(&self.servers[*index]);
         for index in (0..self.servers.len()).filter(wanted).collect::<Vec<_>>() {
@@ -492,6 +494,7 @@ impl World {
             .iter()
             .filter(|server| self.is_wanted(server))
             .map(|server| server.process.as_ref().filter(|process| process.ends_by.is_none()))
+            .map(|process| process.filter(|process| !process.member.is_handing_over()))
             .map(|process| process.and_then(|process| process.machine.serving));
         epochs
             .next()

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request as Record};
+use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request as Record};
 use zebu_proto::{AclList, CreateMode, OpCode, RequestedAcl};
 
 /// The kind of request, and the expected reply.
@@ -21,6 +21,8 @@ pub(super) enum What {
         /// Whether a `sync` precedes the read.
         is_synced: bool,
     },
+    /// Adds a persistent watch on this path.
+    Watch(String),
     Sync,
     Ping,
     Other,
@@ -102,6 +104,17 @@ impl Request {
             OpCode::GetData => Self::new(what, &Record::GetData { path, watch }),
             _ => Self::new(what, &Record::Exists { path, watch }),
         }
+    }
+
+    pub(super) fn watch(path: &str) -> Self {
+        let (what, mode) = (What::Watch(path.to_owned()), Some(AddWatchMode::Persistent));
+        Self::new(
+            what,
+            &Record::AddWatch {
+                path: path.into(),
+                mode,
+            },
+        )
     }
 
     pub(super) fn children(path: &str) -> Self {

@@ -1,5 +1,6 @@
 //! Scripted simulations: the test decides which faults occur and when. Only delays are random.
 
+use zebu_member::MoveRefusal;
 use zebu_proto::CreateMode;
 use zebu_proto::client::MultiOp;
 use zebu_proto::quorum::Role;
@@ -189,6 +190,21 @@ impl Ensemble {
     /// Returns the first invariant violation.
     pub fn end(&mut self, index: usize) -> Result<(), Violation> {
         self.world.end(index)
+    }
+
+    /// Asks a leader to hand over to the server `to`, or to the best one. Returns its refusal, if any.
+    ///
+    /// # Errors
+    /// If an invariant is violated.
+    pub fn move_leader(&mut self, leader: usize, to: Option<usize>) -> Result<Option<MoveRefusal>, Violation> {
+        self.world.move_leader(leader, to).map(Result::err)
+    }
+
+    /// Delays what a client sends on its current connection, including the end of the connection.
+    pub fn delay_line(&mut self, client: usize, ms: u64) {
+        if let State::Open(conn) = self.world.clients[client].state {
+            self.world.delay_line(conn, ms);
+        }
     }
 
     /// Replaces a server's disk with an empty one.

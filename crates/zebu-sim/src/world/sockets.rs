@@ -13,13 +13,22 @@ use crate::socket::Socket;
 pub(super) struct Line {
     pub(super) client: usize,
     pub(super) server: Side,
-    socket: Socket,
+    pub(super) socket: Socket,
+    /// The first state that the client has seen on a later connection of the same session.
+    pub(super) moved_by: Option<Zxid>,
     /// Arrival time of the last message to the server (index 0) and to the client (index 1). Later messages must not
     /// arrive earlier.
     last: [u64; 2],
     /// Whether the server's end of the connection is open.
     pub(super) is_open: bool,
     pub(super) opened_at: u64,
+}
+
+impl Line {
+    /// Returns whether this process has the connection open, with a session.
+    pub(super) fn is_established_at(&self, side: Side) -> bool {
+        self.is_open && self.server == side && self.socket.handle().is_some()
+    }
 }
 
 /// Input to a server from a client.
@@ -42,6 +51,7 @@ impl World {
             client,
             server: self.side(index),
             socket: Socket::new(conn),
+            moved_by: None,
             last: [self.now; 2],
             is_open: true,
             opened_at: self.now,
@@ -58,6 +68,11 @@ impl World {
         let line = self.lines.get_mut(&conn)?;
         line.last[end] = at.max(line.last[end]);
         Some(line.last[end] - self.now)
+    }
+
+    /// Delays everything that the client sends on a connection from now on, including its end.
+    pub(super) fn delay_line(&mut self, conn: ConnId, ms: u64) {
+        self.arrival(conn, 0, ms);
     }
 
     pub(super) fn send_to_server(&mut self, conn: ConnId, said: ToServer) {
@@ -154,8 +169,8 @@ fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket,
         if !socket.is_idle() || needs_node(frame.op, true) {
             break;
         }
-        if !machine.replica.is_serving() {
-            return machine.outbox.end(socket.id());
+        if !machine.replica.is_serving() && machine.bug != Some(Bug::HeldReadAnswered) {
+            break;
         }
         if !machine.replica.has_lease(session.timeout_ms(), now.mono) {
             return machine.outbox.end(socket.id());

@@ -97,6 +97,7 @@ impl World {
             self.call(side, room::give_up)?;
         }
         self.call(side, Member::turn)?;
+        self.check_hold_is_bounded(side)?;
         self.schedule_wake(side)?;
         self.end_if_finished(side);
         Ok(())
@@ -123,7 +124,11 @@ impl World {
         // The server may still be busy with earlier work, because operator actions do not wait for it to become idle.
         let busy_until = &mut self.servers[index].busy_until;
         *busy_until = (*busy_until).max(self.now + busy_ms);
+        let mut resumed_at = None;
         for (ms, step) in steps.drain(..) {
+            if let Step::Serving { last, .. } = step {
+                resumed_at = Some(last);
+            }
             self.carry_out(side, ms, step)?;
         }
         // Reuse the memory in the next call.
@@ -133,6 +138,9 @@ impl World {
             process.machine.steps = steps;
         }
         self.send_to_clients(side, busy_ms);
+        if let Some(last) = resumed_at {
+            self.check_resumed(side, last)?;
+        }
         match (done, stop) {
             (Ok(()), _) => Ok(()),
             (Err(Stopped), Some(Stop::Disk(error))) => self.died(side, &error),

@@ -5,6 +5,7 @@
 mod contact;
 mod disks;
 mod history;
+mod holding;
 mod identity;
 mod membership;
 mod oracle;

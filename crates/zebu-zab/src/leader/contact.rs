@@ -15,6 +15,11 @@ impl Leader {
         self.confirmed_at
     }
 
+    /// Sends the next pings no later than `at`.
+    pub(crate) fn ping_by(&mut self, at: Millis) {
+        self.next_ping = self.next_ping.min(at);
+    }
+
     /// Remembers that the newest round of pings was sent at `now`.
     pub(super) fn time_round(&mut self, now: Millis) {
         if self.phase == Phase::Broadcast && self.timed_rounds.len() < TIMED_ROUNDS_MAX {

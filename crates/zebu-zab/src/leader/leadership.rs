@@ -6,6 +6,10 @@ use super::*;
 /// Reason reported when an established leader has lost its followers.
 pub(crate) const QUORUM_LOST: &str = "too few followers are left for a quorum";
 
+/// Reason reported when a role ends with a complete handover.
+pub const HANDED_OVER: &str = "leadership is handed over";
+const HANDED_OVER_EARLY: &str = "leadership is handed over, although followers lack some proposals";
+
 impl Leader {
     // Stepping down.
 
@@ -42,8 +46,39 @@ impl Leader {
             learner.is_synced() && is_voter && !learner.is_observer && learner.acked.max(self.start()) < last
         };
         if !self.learners.values().any(is_behind) {
-            self.resign("leadership is handed over", out);
+            self.resign(HANDED_OVER, out);
         }
+    }
+
+    /// Ends a handover if all proposals are committed, without waiting for the remaining followers.
+    pub(crate) fn hurry_handover(&mut self, out: &mut Effects) {
+        if self.is_handing_over() && self.outstanding.is_empty() {
+            self.resign(HANDED_OVER_EARLY, out);
+        }
+    }
+
+    /// Returns the synchronized followers. The one that has logged the most comes last.
+    #[must_use]
+    pub fn followers_by_progress(&self) -> Vec<Sid> {
+        let sorted: BTreeSet<(Zxid, Sid)> = self.progress().collect();
+        sorted.into_iter().map(|(_, sid)| sid).collect()
+    }
+
+    /// Returns the followers that have logged every proposal. A leader that a new configuration has replaced has none,
+    /// because its successor is already named.
+    pub(crate) fn heirs(&self) -> Vec<Sid> {
+        let complete = self
+            .progress()
+            .filter(|(acked, _)| *acked >= self.last_proposed && !self.is_retired);
+        complete.map(|(_, sid)| sid).collect()
+    }
+
+    fn progress(&self) -> impl Iterator<Item = (Zxid, Sid)> {
+        let followers = self
+            .learners
+            .values()
+            .filter(|learner| learner.is_synced() && !learner.is_observer);
+        followers.filter_map(|learner| Some((learner.acked.max(self.start()), learner.sid?)))
     }
 
     // Timeouts and leadership checks.
@@ -163,7 +198,7 @@ impl Leader {
                     return self.resign(RETIRED, out);
                 }
                 if self.handing_over_since.is_some_and(has_waited) {
-                    return self.resign("leadership is handed over, although followers lack some proposals", out);
+                    return self.resign(HANDED_OVER_EARLY, out);
                 }
             }
             _ => {

@@ -19,6 +19,7 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerMessage, QuorumConfig, Role};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+pub use self::leadership::HANDED_OVER;
 pub(crate) use self::leadership::QUORUM_LOST;
 pub use self::reconfiguration::RETIRED;
 use crate::catch_up::{CatchUp, Committed, LogRead, LogReads, Next, SyncLimits};
@@ -380,6 +381,12 @@ impl Leader {
     /// Returns whether this connection belongs to a learner of this leader.
     pub(crate) fn has_learner(&self, id: LearnerId) -> bool {
         self.learners.contains_key(&id)
+    }
+
+    /// Returns the server at the other end of a connection. A server has at most one connection.
+    #[must_use]
+    pub fn sid_of(&self, id: LearnerId) -> Option<Sid> {
+        self.learners.get(&id)?.sid
     }
 
     /// The epoch, if it is established.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zebu_member::MoveRefusal;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Sid, Zxid};
 use zebu_store::SnapshotWriter;
@@ -19,6 +20,11 @@ pub(crate) enum PeerEvent {
     Election(ElectionEvent),
     /// The oracle of a two-server ensemble has granted or denied this server permission to lead alone.
     OracleAnswer { may_lead_alone: bool },
+    /// An operator asks this leader to hand over. `done` receives the successor as soon as the handover has begun.
+    MoveLeader {
+        to: Option<Sid>,
+        done: Box<dyn FnOnce(Result<Sid, MoveRefusal>) + Send>,
+    },
     /// The learner port could not be opened.
     PortFailed { port: u64 },
     /// A learner has connected.

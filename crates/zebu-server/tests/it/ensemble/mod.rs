@@ -2,6 +2,7 @@
 
 mod catching_up;
 mod full_disk;
+mod holding;
 mod hostile;
 mod local;
 mod measurements;

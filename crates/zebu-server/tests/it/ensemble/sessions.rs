@@ -57,7 +57,7 @@ fn a_leader_answers_a_sync_before_a_write_sent_with_it() {
 
 #[test]
 fn a_session_and_its_ephemeral_nodes_survive_the_leader() {
-    let mut members = Members::start(3, |_| {});
+    let mut members = Members::start(3, |config| config.hold_clients_ms = Some(0));
     let leader = members.leader();
     let follower = members.follower();
     let mut of_leader = members.client(leader, LONG_MS);

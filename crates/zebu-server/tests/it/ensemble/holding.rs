@@ -1,0 +1,144 @@
+//! Tests connections that outlive a change of leader.
+
+use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use zebu_testkit::client::{Acl, Event, Op, Session};
+use zebu_testkit::wait::until;
+
+use super::members::Members;
+use super::{code, exists};
+
+const LONG_MS: i32 = 60_000;
+
+/// Starts three voters and some observers, which hold their clients for as long as a busy machine needs.
+fn start(observers: usize) -> Members {
+    let mut members = Members::with_observers(3, observers, |config| config.hold_clients_ms = Some(30_000));
+    members.start_all();
+    members.leader();
+    members
+}
+
+/// Stops all voters but one, and waits until that one has no leader.
+fn leave_alone(members: &mut Members, number: usize) {
+    (1..=3)
+        .filter(|other| *other != number)
+        .for_each(|other| members.stop(other));
+    until("the quorum is lost", || members.mode(number).is_none());
+}
+
+/// Returns the paths of the events that arrive before the reply to a sync.
+fn events(client: &mut Session) -> Vec<String> {
+    client.send(&Op::Sync("/".into()));
+    std::iter::from_fn(|| Event::of(&client.message().unwrap()).unwrap().map(|event| event.path)).collect()
+}
+
+#[test]
+fn clients_of_followers_and_observers_keep_their_logins_and_watches() {
+    let mut members = start(1);
+    let leader = members.leader();
+    let others = members.all().filter(|number| *number != leader);
+    let mut clients: Vec<_> = others.map(|number| members.client(number, LONG_MS)).collect();
+    for client in &mut clients {
+        let (path, is_recursive) = ("/all".into(), true);
+        client.ask(&Op::auth("digest", "user:secret"));
+        client.ask(&Op::ExistsAndWatch("/once".into()));
+        client.ask(&Op::AddWatch { path, is_recursive });
+    }
+    clients[0].create("/private", b"");
+    clients[0]
+        .must(&Op::set_acl("/private", [Acl::new(31, "auth", "")]))
+        .unwrap();
+    members.stop(leader);
+    // The observer is usually still looking for the leader.
+    let mut writer = members.client(members.other_than(leader), LONG_MS);
+    for path in ["/all", "/once", "/all/below"] {
+        writer.create(path, b"");
+    }
+    writer.must(&Op::delete("/once", -1)).unwrap();
+    for client in &mut clients {
+        assert_eq!(events(client), ["/all", "/once", "/all/below"]);
+        assert_eq!(client.ask(&Op::set("/private", b"", -1)).err, code::OK);
+    }
+}
+
+#[test]
+fn requests_wait_without_an_answer_until_the_quorum_is_back() {
+    let mut members = start(0);
+    let leader = members.leader();
+    let ops = [
+        Op::Ping,
+        Op::auth("digest", "user:secret"),
+        Op::Exists("/".into()),
+        Op::create("/new", b""),
+    ];
+    let mut clients = ops.each_ref().map(|_| members.client(leader, LONG_MS));
+    leave_alone(&mut members, leader);
+    for (client, op) in clients.iter_mut().zip(&ops) {
+        client.send(op);
+        let socket = client.socket();
+        let patience = socket.read_timeout().unwrap();
+        socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        assert!(
+            socket.peek(&mut [0]).is_err(),
+            "{op:?} is answered, or the connection is closed"
+        );
+        socket.set_read_timeout(patience).unwrap();
+    }
+    members.start_all();
+    for client in &mut clients {
+        assert_eq!(client.reply().unwrap().err, code::OK);
+    }
+}
+
+#[test]
+fn clients_are_disconnected_when_the_time_is_over() {
+    let mut members = Members::start(3, |config| config.hold_clients_ms = Some(300));
+    let mut client = members.client(1, LONG_MS);
+    leave_alone(&mut members, 1);
+    let _ = client.try_send(&Op::create("/late", b""));
+    assert_eq!(client.reply(), None);
+    members.start_all();
+    members.leader();
+    assert_eq!(exists(&mut members.client(1, LONG_MS), "/late"), code::NO_NODE);
+}
+
+#[test]
+fn the_previous_connection_of_a_moved_session_is_not_held() {
+    let mut members = start(0);
+    let (leader, from) = (members.leader(), members.follower());
+    let to = members.all().find(|number| ![leader, from].contains(number)).unwrap();
+    let mut old = members.client(from, LONG_MS);
+    let mut new = old.resume(members.address(to)).unwrap();
+    assert_eq!(exists(&mut new, "/"), code::OK);
+    members.stop(leader);
+    assert_eq!(old.reply(), None);
+    new.create("/new", b"");
+}
+
+#[test]
+fn no_write_of_a_followers_client_is_lost_or_repeated_when_the_leader_stops() {
+    let mut members = start(0);
+    let leader = members.leader();
+    let mut client = members.client(members.follower(), LONG_MS);
+    client.create("/counter", b"");
+    let (version, is_over) = (AtomicI32::new(0), AtomicBool::new(false));
+    thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                let ops = [(); 8].map(|()| Op::set("/counter", b"", version.fetch_add(1, Ordering::Relaxed)));
+                for xid in client.send_together(&ops) {
+                    assert_eq!(
+                        client.reply().map(|reply| (reply.xid, reply.err)),
+                        Some((xid, code::OK))
+                    );
+                }
+            }
+        });
+        until("the client writes", || version.load(Ordering::Relaxed) > 50);
+        members.stop(leader);
+        is_over.store(true, Ordering::Relaxed);
+    });
+    client.must(&Op::set("/counter", b"", version.into_inner())).unwrap();
+}

@@ -1,0 +1,29 @@
+//! Ends a leadership in good order, and turns to a named successor.
+
+use super::*;
+
+impl Peer {
+    /// Makes the leader step down gracefully. The leader waits up to one tick for all proposals to be committed and to
+    /// reach every follower, and then emits [`Effect::Settle`]. Do not propose anything after this call (see
+    /// [`Leader::is_handing_over`]). Does nothing on other servers, which can be stopped at any time.
+    pub fn hand_over(&mut self, now: Millis, out: &mut Effects) {
+        self.lead(out, |leader, effects| leader.hand_over(now, effects));
+    }
+
+    /// Ends a handover if all proposals are committed, without waiting for the remaining followers.
+    pub fn hurry_handover(&mut self, out: &mut Effects) {
+        self.lead(out, Leader::hurry_handover);
+    }
+
+    /// The followers that had logged every proposal when this server last stopped leading.
+    #[must_use]
+    pub fn heirs(&self) -> &[Sid] {
+        &self.heirs
+    }
+
+    /// Gives up the current role, if any, and takes the next one under `successor`, without an election.
+    pub fn turn_to(&mut self, successor: Sid, out: &mut Effects) {
+        self.named = Some(successor).filter(|sid| self.config.members.is_voter(*sid));
+        self.step_down(HANDED_OVER, out);
+    }
+}
