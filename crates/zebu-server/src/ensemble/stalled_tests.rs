@@ -74,6 +74,8 @@ impl Voters {
             config.ensemble.membership = membership.clone();
             config.ensemble.init_limit_ticks = NonZeroU32::new(100);
             config.ensemble.sync_limit_ticks = NonZeroU32::new(5);
+            // A closed connection shows that a role has ended.
+            config.hold_clients_ms = Some(0);
             servers.push(Server::start_on(disk.clone(), config).unwrap());
             disks.push(disk);
             dirs.push(dir);

@@ -277,6 +277,7 @@ fn check_last_reports(configure: impl Fn(&mut Config) + 'static) {
         // A stopping leader gets up to one tick to finish its work. Use long ticks, because on a busy disk a single
         // write may take as long as a normal tick.
         config.tick_time_ms = 5000;
+        config.hold_clients_ms = Some(0);
     });
     for round in 0..5 {
         let leader = members.leader();
