@@ -118,11 +118,14 @@ impl Synchronization {
         let last = match &self.stage {
             Stage::Comparing(_) => return Err(outlet.start_over(OTHER_HISTORY)),
             Stage::Continuing(_) => return Ok(()),
-            Stage::Completing(tree, _) => tree.last_zxid(),
+            // A tree that was sent before the leader was established is named after its last transaction. That can be
+            // lower than the name of the same tree in the backup: the start of an epoch without writes.
+            Stage::Completing(tree, _) => tree.last_zxid().max(Zxid::epoch_start(self.epoch)),
         };
-        if let Stage::Completing(tree, time_ms) =
+        if let Stage::Completing(mut tree, time_ms) =
             std::mem::replace(&mut self.stage, Stage::Continuing(Batch::after(last)))
         {
+            tree.set_last_zxid(last);
             outlet.send(Event::Tree(tree, time_ms))?;
         }
         Ok(())
@@ -208,6 +211,12 @@ mod tests {
         assert_eq!(passed(diff(0), &[UP_TO_DATE]), None);
         assert_eq!(passed(diff(0), &[OLD + 5, OLD + 7]), None);
         assert_eq!(passed(diff(0), &[OLD + 5, NEW + 2]), None);
+    }
+
+    #[test]
+    fn tree_of_a_new_leader_is_named_after_its_epoch() {
+        let snap = Synchronization::after_snap(Epoch(2), Tree::new(Settings::default()), 0);
+        assert_eq!(passed(snap, &[UP_TO_DATE, NEW + 1]), Some(vec![NEW, NEW + 1]));
     }
 
     #[test]
