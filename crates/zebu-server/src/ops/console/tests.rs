@@ -317,7 +317,7 @@ fn paths(report: &Value) -> Vec<&str> {
 fn busiest_paths_follow_acls_and_fold_siblings() {
     let trial = Trial::start();
     trial.create("/own&access=own", "");
-    trial.create("/wide", "");
+    trial.create("/wide&access=open", "");
     let mut client = Session::new(trial.server.client_address(), 30_000);
     let wide = (0..40).map(|number| format!("/wide/{number}"));
     for path in wide.chain(["/own/secret", "/gone/secret", "/\x1bsecret"].map(str::to_owned)) {

@@ -23,6 +23,8 @@ const PERIOD_MS: u64 = 5000;
 const SHARDS: usize = 16;
 /// The weight of a sample doubles after this many samples within a second.
 const SAMPLES_PER_STEP: u32 = 512;
+/// A multi costs a sample for each of its paths. Without a limit, a few multis would decide the whole estimate.
+const SAMPLES_PER_MULTI_MAX: u32 = 16;
 /// A longer path counts only for an ancestor. With this limit, the tables of a shard stay below 2 MB.
 const PATH_BYTES_MAX: usize = 400;
 
@@ -103,7 +105,12 @@ impl Busiest {
         }
         period.total += load;
         period.senders.add(&sender, load);
-        for_each_path(op, request.body, |path| period.add_path(path, load));
+        let mut paths = 0;
+        for_each_path(op, request.body, |path| {
+            period.add_path(path, load);
+            paths += 1;
+        });
+        SAMPLES.set(SAMPLES.get().saturating_add(paths.clamp(1, SAMPLES_PER_MULTI_MAX)));
     }
 
     pub(crate) fn recent(&self, now: Millis) -> Recent {
@@ -169,7 +176,7 @@ fn draw_next_sample(now: Millis) -> u64 {
         _ => (0, now.plus(1000)),
     };
     let weight = 1u64 << (samples / SAMPLES_PER_STEP).min(20);
-    SAMPLES.set(samples.saturating_add(1));
+    SAMPLES.set(samples);
     // A fixed distance would always meet the same request of a client that repeats a pattern.
     SKIP.set((fastrand::u64(..2 * weight - 1), until));
     weight
