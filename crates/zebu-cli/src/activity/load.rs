@@ -183,7 +183,7 @@ impl Counters {
         let mut activity = Activity::default();
         activity
             .notes
-            .push("no paths: Java and earlier releases of zebu count only packets".to_owned());
+            .push("Java and older zebu servers tell no paths".to_owned());
         activity.notes.extend(self.clients.as_ref().err().cloned());
         let Some(before) = before else { return activity };
         let seconds = (self.at - before.at).as_secs_f64();

@@ -97,8 +97,7 @@ pub(super) fn text(report: &Report, width: usize) -> String {
     }));
     let mut text = table(&servers);
     for note in &report.notes {
-        let note: Vec<char> = format!("note: {}", one_line(note)).chars().collect();
-        text.extend(note.chunks(width.max(1)).flat_map(|line| line.iter().chain(&['\n'])));
+        text += &wrapped(&format!("note: {}", one_line(note)), width);
     }
     format!("{text}\n{}\n{}", table(&paths), table(&clients))
 }
@@ -110,6 +109,21 @@ fn rates(rates: Rates) -> String {
         Some(rate) => format!("{rate:9.0}"),
     });
     shown.concat()
+}
+
+/// Breaks a text into lines between its words.
+fn wrapped(text: &str, width: usize) -> String {
+    let (mut lines, mut column) = (String::new(), 0);
+    for word in text.split_inclusive(' ') {
+        let length = word.chars().count();
+        if column > 0 && column + length > width {
+            lines.push('\n');
+            column = 0;
+        }
+        lines += word;
+        column += length;
+    }
+    lines + "\n"
 }
 
 /// Leaves out the middle of a long path, because sequential names differ at the end.
