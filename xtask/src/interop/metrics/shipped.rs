@@ -17,7 +17,7 @@ const VARIABLES: [(&str, &str); 4] = [
     ("$namespace", ".*"),
     ("$job", "zookeeper"),
     ("$instance", ".*"),
-    ("$__rate_interval", "1m"),
+    ("$__rate_interval", "5m"),
 ];
 
 /// Runs the tests of the rules, and checks that each rule has one.
