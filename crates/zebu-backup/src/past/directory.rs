@@ -19,7 +19,7 @@ const EPOCH_STEP: u32 = 100_000;
 /// Folder in which the files are written. No server reads it, and the next restore reuses one that was left behind.
 const UNFINISHED: &str = "zebu-tmp.restore";
 /// What a directory may contain and still count as empty.
-const HARMLESS: [&str; 3] = ["myid", "lost+found", UNFINISHED];
+const HARMLESS: [&str; 4] = ["myid", "zookeeper_server.pid", "lost+found", UNFINISHED];
 
 /// Returns the epoch for a restore from a source whose highest epoch is `newest`, or `None` if no epoch is left.
 ///
@@ -77,8 +77,8 @@ impl Restored {
                 &mut (),
             );
         }
-        // Members write their own list when they start. A standalone server would keep the old one, and Curator clients
-        // would follow it to the old ensemble.
+        // Members write their own list when they start. A standalone server or a Java leader would keep the old one,
+        // and Curator clients would follow it to the old ensemble.
         if tree.node(CONFIG).is_some_and(|config| !config.data().is_empty()) {
             tree.set_config(b"", Zxid::ZERO, WallMillis(0));
         }

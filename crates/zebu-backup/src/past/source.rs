@@ -92,7 +92,7 @@ impl Source {
                 if loaded.time.or(loaded.last_written).is_none_or(|last| last > time) {
                     let zxid = loaded.tree.last_zxid();
                     return Err(PastError::NotCovered(format!(
-                        "its first data after that time is at zxid {zxid}"
+                        "the next tree that it has is that of zxid {zxid}"
                     )));
                 }
                 loaded.warnings.extend(warning);

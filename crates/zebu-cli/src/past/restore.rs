@@ -75,7 +75,7 @@ pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "the data was restored, or the dry run is complete"),
     (
         1,
-        "the source is damaged or does not cover the moment, the directory is not empty, or a write failed",
+        "the moment cannot be loaded, the directory is not empty, or a write failed",
     ),
     exit_codes::INVALID_ARGUMENTS,
 ];
