@@ -1,1 +1,262 @@
-//! Commands that go back in time.
+//! Tests `zebu history`, `zebu restore` and `zebu shell --from` on running servers.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+use std::sync::mpsc::{self, TryRecvError};
+use std::thread;
+
+use regex_lite::Regex;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::server::{Product, Server, ServerConfig};
+use zebu_testkit::tree;
+use zebu_testkit::workspace::Workspace;
+
+const ZEBU: &str = env!("CARGO_BIN_EXE_zebu");
+
+/// A server whose data directory is `data` in the folder in which commands run.
+struct Scene {
+    server: Server,
+    dir: TempDir,
+}
+
+impl Scene {
+    fn new(setting: &str) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        Self {
+            server: start(dir.path(), setting),
+            dir,
+        }
+    }
+
+    fn session(&self) -> Session {
+        Session::new(self.server.address(), 600_000)
+    }
+
+    /// Runs a line of the shell, in which `$S` is the server. Returns the output and the errors.
+    #[track_caller]
+    fn run(&self, line: &str, code: i32) -> String {
+        let mut shell = Command::new("sh");
+        shell
+            .arg("-c")
+            .arg(format!("zebu() {{ \"$ZEBU\" \"$@\"; }}; exec 2>&1; {line}"));
+        shell.env("ZEBU", ZEBU).env("S", self.server.address().to_string());
+        let output = shell.current_dir(&self.dir).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line}: {text}");
+        text
+    }
+
+    #[track_caller]
+    fn json(&self, line: &str) -> Value {
+        serde_json::from_str(&self.run(&format!("{line} --json"), 0)).unwrap()
+    }
+
+    #[track_caller]
+    fn says(&self, line: &str, code: i32, words: &str) {
+        let text = self.run(line, code);
+        assert!(text.contains(words), "{line}: {text}");
+    }
+}
+
+fn start(dir: &Path, setting: &str) -> Server {
+    let workspace = Workspace::locate().with_zebu_binary(ZEBU.into());
+    let config = ServerConfig::new()
+        .unwrap()
+        .line("maxSessionTimeout=600000")
+        .line(setting);
+    Server::start(&workspace, Product::Zebu, dir, &config).unwrap()
+}
+
+#[test]
+fn walk_through_of_the_manual_undoes_a_deletion_while_another_client_writes() {
+    let page = fs::read_to_string(Workspace::locate().root().join("docs/restore.md")).unwrap();
+    let page = page.replace("/var/lib/zookeeper", "data").replace("zk1:2181", "$S");
+    let blocks = page
+        .split("```console\n")
+        .skip(1)
+        .filter_map(|rest| rest.split("```").next());
+    let steps: Vec<&str> = blocks.flat_map(|block| block.split("$ ").skip(1)).collect();
+    assert!(steps.iter().any(|step| step.starts_with("zebu restore")));
+    let varying = Regex::new(r"0x[0-9a-f]+|\d{4}-\d\d-\d\d [\d:.]+ [+-]\d\d:\d\d").unwrap();
+    let option = Regex::new("--zxid 0x[0-9a-f]+").unwrap();
+
+    let scene = Scene::new("");
+    let mut other = scene.session();
+    other.create_as("/other", b"", Mode::Ephemeral);
+    let (running, stopped) = mpsc::channel::<()>();
+    let writer = thread::spawn(move || {
+        let versions = (0..).take_while(|_| stopped.try_recv() == Err(TryRecvError::Empty));
+        versions
+            .inspect(|version| assert_eq!(other.ask(&Op::set("/other", "x", *version)).err, 0))
+            .count()
+    });
+    let mut found = String::new();
+    for step in steps {
+        let (line, expected) = step.split_once('\n').unwrap();
+        let output = scene.run(&option.replace(line, &found), 0);
+        assert_eq!(
+            varying.replace_all(&output, "_"),
+            varying.replace_all(expected, "_"),
+            "{line}"
+        );
+        found = option.find(&output).map_or(found, |zxid| zxid.as_str().into());
+    }
+    drop(running);
+    assert!(writer.join().unwrap() > 0);
+}
+
+#[test]
+fn subtree_returns_with_acls_and_counters_and_existing_nodes_need_overwrite() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    for path in ["/a", "/a/q", "/a/q/changed", "/a/q/taken", "/a/beside"] {
+        client.create(path, b"\xff\0");
+    }
+    client.create_as("/a/q/lock", b"", Mode::Ephemeral);
+    for _ in 0..5 {
+        client.create_as("/a/q/n-", b"", Mode::Sequential);
+    }
+    let acl = [Acl::new(1, "world", "anyone")];
+    let zxid = client.ask(&Op::set_acl("/a/q/n-0000000007", acl.clone())).zxid;
+    scene.run("zebu shell -s $S deleteall /a", 0);
+    let restore = format!("zebu restore --from data --zxid {zxid} --path /q/ -s $S/a");
+    assert_eq!(scene.json(&format!("{restore} --dry-run"))["nodes"]["created"], 9);
+    for path in ["/a", "/a/q", "/a/q/changed", "/a/q/newer"] {
+        client.create(path, b"new");
+    }
+    client.create_as("/a/q/taken", b"new", Mode::Ephemeral);
+
+    let read = || tree::read(scene.server.address()).unwrap();
+    scene.says(&restore, 0, "keep    /a/q/changed");
+    assert_eq!(read()["/a/q/changed"].data.as_deref().unwrap(), b"new");
+    scene.run(&format!("{restore} --overwrite"), 0);
+    let nodes = read();
+    assert_eq!(nodes["/a/q/changed"].data.as_deref().unwrap(), b"\xff\0");
+    assert_eq!(nodes["/a/q/n-0000000007"].acl, acl);
+    for path in ["/a", "/a/q/taken", "/a/q/newer"] {
+        assert_eq!(nodes[path].data.as_deref().unwrap(), b"new", "{path}");
+    }
+    assert!(!nodes.contains_key("/a/q/lock") && !nodes.contains_key("/a/beside"));
+
+    scene.run("zebu shell -s $S deleteall /a", 0);
+    scene.run(&restore.replace("/q/", "/q/n-0000000007"), 0);
+    assert!(scene.run("zebu shell -s $S create -s /a/q/n-", 0).trim() > "Created /a/q/n-0000000007");
+}
+
+#[test]
+fn restored_directory_tells_clients_from_later_epochs_that_their_session_is_over() {
+    let scene = Scene::new("dataLogDir=logs");
+    let mut client = scene.session();
+    client.create("/kept", b"old");
+    client.create_as("/lock", b"", Mode::Ephemeral);
+    let before = tree::read(scene.server.address()).unwrap();
+    let zxid = client.ask(&Op::set("/kept", "new", -1)).zxid - 1;
+    scene.says("zebu restore --from data --data-dir new/data", 1, "--from-log-dir");
+    scene.says("zebu history --from logs /", 1, "--from-log-dir");
+    let restore = format!("zebu restore --from data --from-log-dir logs --zxid {zxid:#x} --data-dir");
+    scene.run(&format!("{restore} new/data --dry-run && test ! -e new"), 0);
+    assert_eq!(scene.json(&format!("{restore} new/data"))["removedEphemerals"], 1);
+    scene.run(
+        &format!("mkdir two && echo 2 >two/myid && {restore} two && diff -r -x myid two new/data"),
+        0,
+    );
+
+    let restored = start(&scene.dir.path().join("new"), "");
+    assert!(
+        Session::renew(restored.address(), client.ticket(), 5000 << 32)
+            .unwrap()
+            .is_none()
+    );
+    let after = tree::read(restored.address()).unwrap();
+    assert_eq!((after.get("/kept"), after.get("/lock")), (before.get("/kept"), None));
+}
+
+#[test]
+fn history_shows_values_as_text_and_its_times_name_moments() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    client.create("/a", b"\x1b[2J\n\xff");
+    client.create_as("/a/b", &[b'x'; 300], Mode::Ephemeral);
+    let session = format!("{:#x}", client.id());
+    client.close().unwrap();
+    for words in [
+        r"/a  '\u{1b}[2J\n\xff'",
+        "x'... (300 bytes) (ephemeral)",
+        "delete  /a/b  (session ended)",
+    ] {
+        scene.says("zebu history --from data /a", 0, words);
+    }
+    let changes = &scene.json("zebu history --from data /a")["changes"];
+    assert_eq!(
+        (&changes[0]["dataBase64"], &changes[0]["session"]),
+        (&json!("G1sySgr/"), &json!(session))
+    );
+    assert_eq!(
+        scene.json("zebu history --from data --node-only /a")["changes"],
+        json!([changes[0]])
+    );
+    assert_eq!(
+        scene.json("zebu history --from data --until '1 day ago' /a")["changes"],
+        json!([])
+    );
+    scene.says(
+        &format!("zebu shell --from data --time {} ls /", changes[0]["time"]),
+        0,
+        "[a, zookeeper]",
+    );
+    scene.run("zebu shell --from data delete /a", 1);
+}
+
+#[test]
+fn backup_restores_only_the_moments_that_it_covers() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    let first = client.ask(&Op::create("/a", "first")).zxid;
+    scene.run("zebu backup save --config zoo.cfg --to backup", 0);
+    let last = client.ask(&Op::set("/a", "second", -1)).zxid;
+    scene.says(
+        &format!("zebu restore --from backup --zxid {last} --data-dir new"),
+        1,
+        "ends before",
+    );
+    scene.says(
+        "zebu restore --from backup --time '1 day ago' --data-dir new",
+        1,
+        "begins after",
+    );
+    scene.run("zebu backup save --config zoo.cfg --to backup", 0);
+    scene.says(&format!("zebu shell --from backup --zxid {first} get /a"), 0, "first");
+    scene.says("zebu shell --from backup get /a", 0, "second");
+}
+
+#[test]
+fn bad_input_is_explained_and_nothing_is_written() {
+    let scene = Scene::new("");
+    scene.session().create("/a", b"");
+    scene.run("mkdir empty && head -c 90 data/version-2/snapshot.0 >half", 0);
+    for (arguments, code, words) in [
+        ("data --data-dir data", 1, "is not empty"),
+        ("data --data-dir zoo.cfg", 1, "cannot list zoo.cfg"),
+        ("missing --data-dir new", 1, "cannot read missing"),
+        ("empty --data-dir new", 1, "is not a backup"),
+        ("zoo.cfg --data-dir new", 1, "is not a backup"),
+        ("half --data-dir new", 1, "ends early"),
+        ("data --data-dir new --zxid 0x99", 1, "ends at zxid 0x2"),
+        ("data --data-dir new --time 2001-01-01", 1, "does not cover"),
+        ("data --data-dir new --time 2999-01-01", 1, "future"),
+        ("data --data-dir new --time soon", 2, "10m ago"),
+        ("data --data-dir new --zxid a3", 2, "with 0x"),
+        ("data --data-dir new --zxid 1 --time now", 2, "cannot be used"),
+        ("data --data-dir new --overwrite", 2, "cannot be used"),
+        ("data --path a -s $S", 2, "full path"),
+        ("data --path /b -s $S", 1, "did not exist"),
+        ("data --path /a", 2, "--server"),
+        ("data", 2, "--data-dir"),
+    ] {
+        scene.says(&format!("zebu restore --from {arguments}"), code, words);
+        assert!(!scene.dir.path().join("new").exists(), "{arguments}");
+    }
+}

@@ -16,5 +16,6 @@ mod permissions;
 mod refill;
 mod round_trip;
 mod support;
+mod tail;
 mod twin;
 mod upkeep;
