@@ -23,8 +23,11 @@ pub fn run(context: &Context) -> Result<Tally> {
     let examples = workspace.root().join("examples");
     let mut tally = Tally::default();
     for (program, arguments) in [
-        (linters.join("ruff"), "check --no-cache examples"),
-        (linters.join("ruff"), "format --no-cache --check examples"),
+        (linters.join("ruff"), "check --no-cache examples interop/restore"),
+        (
+            linters.join("ruff"),
+            "format --no-cache --check examples interop/restore",
+        ),
         (
             linters.join("mypy"),
             "--cache-dir=/dev/null --config-file=examples/mypy.ini examples",
