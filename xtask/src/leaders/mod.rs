@@ -5,6 +5,7 @@
 
 mod kills;
 mod load;
+mod members;
 mod moves;
 mod servers;
 mod silence;
@@ -42,7 +43,7 @@ pub struct Options {
         long,
         value_name = "PART",
         value_delimiter = ',',
-        default_value = "moves,kills,locks,silence,load"
+        default_value = "moves,kills,locks,members,silence,load"
     )]
     only: Vec<Part>,
     /// Number of moves, and of kills
@@ -67,6 +68,8 @@ enum Part {
     Kills,
     /// A server that is cut off does not answer the holder of a lock that has expired elsewhere
     Locks,
+    /// `zebu member` changes an ensemble of Java servers
+    Members,
     /// Measure the time without writes after a leader is frozen or cut off, beside Java
     Silence,
     /// Full load with snapshots causes no election
@@ -106,7 +109,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     const PATIENT: &str = "--rounds 10 --setting holdClientsMs=15000 --setting silenceLimitMs=10000";
     moves::compile(context)?;
     let mut tally = Tally::default();
-    for (part, more) in [("moves", PATIENT), ("kills", PATIENT), ("locks", "")] {
+    for (part, more) in [("moves", PATIENT), ("kills", PATIENT), ("locks", ""), ("members", "")] {
         let arguments = ["leaders", "--only", part].into_iter().chain(more.split_whitespace());
         let (passed, output) = context.run_for_result(&mut isolation::command(arguments)?)?;
         context.announce(&output);
@@ -118,7 +121,7 @@ pub fn step(context: &Context) -> Result<Tally> {
 
 fn prepare(context: &Context, parts: &[Part]) -> Result<()> {
     install::install(context, &BTreeSet::from([Need::Iproute2]))?;
-    if parts.contains(&Part::Silence) {
+    if parts.contains(&Part::Silence) || parts.contains(&Part::Members) {
         install::install(
             context,
             &BTreeSet::from([Need::Java, Need::Maven, Need::MavenZooKeeper]),
@@ -162,25 +165,23 @@ fn run_inside(workspace: &Workspace, options: &Options) -> Result<bool> {
 /// Runs one part, and returns its figures.
 fn play(part: Part, workspace: &Workspace, options: &Options, network: &mut Network, folder: &Path) -> Result<String> {
     let places = network.places()?;
-    let start = |product: Product| {
-        Servers::start(
-            workspace,
-            &folder.join(product.name()),
-            product,
-            &places,
-            &options.setting,
-        )
+    let start = |product: Product, lines: &[String]| {
+        Servers::start(workspace, &folder.join(product.name()), product, &places, lines)
     };
-    let servers = start(Product::Zebu)?;
+    let zebu = || start(Product::Zebu, &options.setting);
+    let java = |lines: &[String]| start(Product::Java(JavaVersion::Maven39), lines);
     match part {
-        Part::Moves => moves::run(servers, workspace, folder, options.rounds),
-        Part::Kills => kills::run(servers, options.rounds),
-        Part::Locks => silence::locks(servers, network),
-        Part::Load => load::run(servers, workspace, options.seconds),
+        Part::Moves => moves::run(zebu()?, workspace, folder, options.rounds),
+        Part::Kills => kills::run(zebu()?, options.rounds),
+        Part::Locks => silence::locks(zebu()?, network),
+        Part::Members => members::run(java(&members::SETTINGS.map(str::to_owned))?, workspace),
+        Part::Load => load::run(zebu()?, workspace, options.seconds),
         Part::Silence => {
-            let zebu = silence::pauses(servers, network)?;
-            let java = silence::pauses(start(Product::Java(JavaVersion::Maven39))?, network)?;
-            Ok(silence::compare(&zebu, &java))
+            let own = silence::pauses(zebu()?, network)?;
+            Ok(silence::compare(
+                &own,
+                &silence::pauses(java(&options.setting)?, network)?,
+            ))
         }
     }
 }
