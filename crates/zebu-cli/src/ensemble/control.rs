@@ -12,7 +12,7 @@ use crate::status::Ask;
 pub(crate) enum CallError {
     #[error("no answer: {0}")]
     Silent(String),
-    #[error("it lacks this command, as Java servers and earlier releases of zebu do")]
+    #[error("this command needs a zebu server, and this one runs Java ZooKeeper or an earlier zebu")]
     Unsupported,
     /// `status` is what the admin port would answer.
     #[error("{text}")]

@@ -141,7 +141,8 @@ impl Operator {
                 return Err(Failure::of_server(text));
             }
             if noted_at.elapsed() >= NOTE_EVERY && reason != noted {
-                self.note(&format!("waiting: {reason}"));
+                // The advice after the semicolon is for a command that has failed.
+                self.note(&format!("waiting: {}", reason.split("; ").next().unwrap_or_default()));
                 (noted_at, noted) = (Instant::now(), reason);
             }
             thread::sleep(pause);

@@ -124,7 +124,7 @@ impl Step<'_> {
         self.check(&survey, &next)?;
         if self.change.role() != Some(Role::Participant) && leader::move_away(self.operator, &survey, sid).is_err() {
             self.operator
-                .note("the leader has not handed over, so the change needs an election");
+                .note("the leader has not handed over; asking for the change anyway");
         }
         // With the version, the leader refuses if somebody else has changed the list since the checks.
         let result = reconfig(list.version.0);

@@ -79,6 +79,7 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
             .await;
         }
         "drain" => Maintenance::Drain,
+        "move_leader" => Maintenance::MoveLeader,
         _ => return Err((StatusCode::NOT_FOUND, format!("unknown command {command:?}"))),
     };
     if !may_maintain(shared, &ids) {

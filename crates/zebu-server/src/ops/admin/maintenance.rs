@@ -7,7 +7,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use serde_json::{Map, Value};
+use tokio::sync::oneshot;
 use zebu_http::StatusCode;
+use zebu_member::MoveRefusal;
 use zebu_node::Close;
 use zebu_proto::Sid;
 
@@ -15,6 +17,8 @@ use super::json::{Fields, Json, fields};
 use crate::connection::conn::Conn;
 use crate::ops::words::connections;
 use crate::state::drain::Schedule;
+use crate::state::events::NodeEvent;
+use crate::state::links::events::PeerEvent;
 use crate::state::shared::{ServerRole, Shared};
 
 const LOG_TARGET: &str = "zebu_server::admin::maintenance";
@@ -33,12 +37,14 @@ pub(super) type Refusal = (StatusCode, String);
 #[derive(Clone, Copy)]
 pub(super) enum Maintenance {
     Drain,
+    MoveLeader,
 }
 
 impl Maintenance {
     pub(super) async fn begin(self, shared: &Arc<Shared>, arguments: Arguments) -> Result<Fields, Refusal> {
         match self {
             Self::Drain => drain(shared, arguments),
+            Self::MoveLeader => move_leader(shared, arguments).await,
         }
     }
 }
@@ -98,6 +104,32 @@ pub(super) fn state(shared: &Shared) -> Fields {
         ("draining", is_draining.into()),
         ("clients", clients(shared).len().into()),
     ])
+}
+
+/// Asks the leader to hand over, to the server `to` if the request names one.
+async fn move_leader(shared: &Shared, mut arguments: Arguments) -> Result<Fields, Refusal> {
+    let to = arguments.take("to", Value::as_i64)?.map(Sid);
+    arguments.finish()?;
+    if let Some(sid) = to.filter(|sid| !shared.ensemble.membership.read().config.members.contains_key(sid)) {
+        return Err(invalid(format!("server {sid} is not a member")));
+    }
+    let (sender, receiver) = oneshot::channel();
+    let done: Box<dyn FnOnce(_) + Send> = Box::new(move |result| {
+        // The caller may have given up.
+        let _ = sender.send(result);
+    });
+    shared.queue.push(NodeEvent::Peer(PeerEvent::MoveLeader { to, done }));
+    // A standalone server drops the event.
+    match receiver.await.unwrap_or(Err(MoveRefusal::NotLeader)) {
+        Ok(successor) => {
+            tracing::info!(target: LOG_TARGET, %successor, "an operator moves the leadership");
+            Ok(fields([("successor", successor.0.into())]))
+        }
+        Err(refusal @ (MoveRefusal::NotEligible(_) | MoveRefusal::CannotBeNamed(_))) => {
+            Err(invalid(refusal.to_string()))
+        }
+        Err(refusal) => Err((StatusCode::CONFLICT, refusal.to_string())),
+    }
 }
 
 /// Begins a drain that takes `over_ms`, or ends it with `undo`.

@@ -98,6 +98,9 @@ static COMMANDS: &[Command] = &[
     command(&["last_snapshot", "lsnp"], Work::Files(server::last_snapshot)),
     command(&["leader", "lead"], Work::Quick(ensemble::leader)),
     command(&["monitor", "mntr"], Work::Files(server::monitor)),
+    command(&["move_leader"], Work::Maintenance(Maintenance::MoveLeader))
+        .always()
+        .only(Access::Administrators),
     command(
         &["observer_connection_stat_reset", "orst"],
         Work::Quick(ensemble::reset_observers),
