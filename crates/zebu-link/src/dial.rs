@@ -21,6 +21,7 @@ const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 const AGAIN_AFTER: Duration = Duration::from_micros(200);
 const AGAIN_AFTER_MAX: Duration = Duration::from_millis(100);
 /// How long sent data may remain unacknowledged before the kernel closes the connection.
+#[cfg(target_os = "linux")]
 const UNACKNOWLEDGED_MAX: Duration = Duration::from_secs(3);
 
 /// Socket options for server-to-server connections.
@@ -72,6 +73,21 @@ pub async fn connect(
     protection: &Arc<Protection>,
     timeouts: DialTimeouts,
 ) -> Result<Dialled, String> {
+    connect_or(places, Vec::new(), prepare, protection, timeouts).await
+}
+
+/// Like [`connect`], but tries the addresses in `seen` last. They come from [`crate::sightings`], and neither DNS nor the
+/// list of servers vouches for them, so a certificate must name the host: one for the address is not enough.
+///
+/// # Errors
+/// If no address responds.
+pub async fn connect_or(
+    places: Vec<Place>,
+    mut seen: Vec<(HostPort, SocketAddr)>,
+    prepare: impl Fn(&TcpSocket) -> io::Result<()> + Clone + Send + 'static,
+    protection: &Arc<Protection>,
+    timeouts: DialTimeouts,
+) -> Result<Dialled, String> {
     let mut failures = Vec::new();
     let mut found = Vec::new();
     for (place, addresses) in places {
@@ -80,16 +96,19 @@ pub async fn connect(
             Err(error) => failures.push(format!("{place}: {error}")),
         }
     }
+    seen.retain(|seen| !found.contains(seen));
+    found.extend_from_slice(&seen);
     let since = Instant::now();
     let mut attempts = JoinSet::new();
-    let attempt = |place, address, pause| {
+    let attempt = |place: HostPort, address, pause| {
+        let vouched = (!seen.contains(&(place.clone(), address))).then_some(address);
         let connecting = connect_to(address, prepare.clone());
         let protection = protection.clone();
         async move {
             pause_exactly(pause).await;
             let connected = timeout(timeouts.answer, connecting).await;
             let connected = match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-                Ok(socket) => protection.connect(socket, &place, address).await,
+                Ok(socket) => protection.connect(socket, &place, vouched).await,
                 Err(error) => Err(error),
             };
             (place, address, pause, connected)

@@ -13,6 +13,8 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use zebu_proto::quorum::HostPort;
 
+use crate::sightings::Sightings;
+
 /// Timeout for resolving host names when at least one address is already known.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(250);
 /// Maximum number of cached host names. Without this limit, any program that connects to the election port could
@@ -28,6 +30,8 @@ type LookUp = Box<dyn Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync>;
 
 /// Cache of resolved names.
 pub struct Names {
+    /// Addresses to fall back on while those from DNS are out of date.
+    pub sightings: Arc<Sightings>,
     look_up: LookUp,
     on_thread_start: fn(),
     known: watch::Sender<BTreeMap<String, Name>>,
@@ -52,6 +56,7 @@ impl Names {
     /// Creates a cache that resolves names with `look_up`. The default asks the operating system.
     pub fn new(look_up: impl Fn(&str) -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Self {
         Self {
+            sightings: Arc::default(),
             look_up: Box::new(look_up),
             on_thread_start: || {},
             known: watch::Sender::default(),

@@ -353,15 +353,21 @@ impl Protection {
     }
 
     /// Performs the TLS handshake on an outgoing connection. Does nothing unless TLS is enabled for outgoing
-    /// connections.
+    /// connections. The certificate must name the host of `place`, or `address`.
     ///
     /// # Errors
     /// If the TLS handshake fails. [`io::ErrorKind::InvalidData`] marks a permanent failure that is not worth retrying.
-    pub async fn connect(&self, socket: TcpStream, place: &HostPort, address: SocketAddr) -> io::Result<Transport> {
+    pub async fn connect(
+        &self,
+        socket: TcpStream,
+        place: &HostPort,
+        address: Option<SocketAddr>,
+    ) -> io::Result<Transport> {
         let Some(tls) = self.tls.as_ref().filter(|tls| tls.dials) else {
             return Ok(Transport::Plain(socket));
         };
-        let names = [place.host.clone(), address.ip().to_canonical().to_string()];
+        let mut names = vec![place.host.clone()];
+        names.extend(address.map(|address| address.ip().to_canonical().to_string()));
         let socket = ReadAhead::new(Vec::new(), socket);
         let limit = self.leader_answer_max.unwrap_or(HANDSHAKE_MAX);
         match timeout(limit, tls.context.connect(socket, &names)).await {

@@ -18,6 +18,7 @@ use zebu_tls::{HostNames, Mismatch, PeerCertificate};
 
 use crate::authentication::Unauthenticated;
 use crate::callers::CallerKind;
+use crate::dial::{self, DialTimeouts};
 use crate::known_faults::KnownFaults;
 use crate::protection::{Protection, Unprotected};
 use crate::transport::Transport;
@@ -53,7 +54,7 @@ async fn pass_message(from: &Protection, to: &Protection) -> Result<Vec<u8>, Unp
     let address = near.peer_addr().unwrap();
     let place = HostPort::new("127.0.0.1", address.port());
     let sending = async {
-        let mut transport = from.connect(near, &place, address).await?;
+        let mut transport = from.connect(near, &place, Some(address)).await?;
         let mut received = Vec::new();
         from.authenticate(&mut transport, &mut received, "zoo1").await?;
         transport.write_all(MESSAGE).await?;
@@ -153,7 +154,7 @@ async fn a_leader_may_be_silent_for_as_long_as_the_init_limit() {
     let (near, _far) = sockets().await;
     let address = near.peer_addr().unwrap();
     let place = HostPort::new("127.0.0.1", address.port());
-    let error = configured.connect(near, &place, address).await.err().unwrap();
+    let error = configured.connect(near, &place, Some(address)).await.err().unwrap();
     assert_eq!(error.to_string(), "no TLS handshake within 0.02 s");
 
     let mut password = sasl("x", true, true);
@@ -173,7 +174,10 @@ async fn certificate(files: &Issued) -> PeerCertificate {
     let address = near.peer_addr().unwrap();
     let place = HostPort::new("127.0.0.1", address.port());
     let mut received = Vec::new();
-    let (connected, accepted) = tokio::join!(both.connect(near, &place, address), both.accept(far, &mut received));
+    let (connected, accepted) = tokio::join!(
+        both.connect(near, &place, Some(address)),
+        both.accept(far, &mut received)
+    );
     connected.unwrap();
     accepted.unwrap().1.unwrap()
 }
@@ -364,4 +368,36 @@ async fn authentication_begins_and_ends_with_the_packets_of_java() {
     let mut answer = Vec::new();
     let _ = near.read_to_end(&mut answer).await;
     assert_eq!(answer[..12], BEGIN[..12], "the challenge");
+}
+
+#[tokio::test]
+async fn certificate_at_an_address_that_dns_does_not_confirm_must_name_the_host() {
+    let authority = Authority::new();
+    let from = Arc::new(protection(|config| {
+        authority.issue("zoo2").apply(&mut config.ensemble.tls.settings);
+        config.ensemble.tls.enabled = true;
+        config.ensemble.tls.settings.host_names.of_servers = Mismatch::Refused;
+    }));
+    let timeouts = DialTimeouts {
+        answer: Duration::from_secs(20),
+        again: Duration::ZERO,
+    };
+    for (name, is_in_dns, is_accepted) in [
+        ("zoo1", false, true),
+        ("127.0.0.1", false, false),
+        ("127.0.0.1", true, true),
+    ] {
+        let to = tls(&authority.issue(name), true, false);
+        let listener = TcpListener::bind(("127.0.0.1", 0)).await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let place = HostPort::new("zoo1", address.port());
+        let found = vec![(place.clone(), Ok(Vec::from_iter(is_in_dns.then_some(address))))];
+        let dialling = dial::connect_or(found, vec![(place, address)], |_| Ok(()), &from, timeouts);
+        let accepting = async { to.accept(listener.accept().await.unwrap().0, &mut Vec::new()).await };
+        assert_eq!(
+            tokio::join!(dialling, accepting).0.is_ok(),
+            is_accepted,
+            "{name} {is_in_dns}"
+        );
+    }
 }

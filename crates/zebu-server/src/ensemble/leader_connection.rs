@@ -388,7 +388,15 @@ async fn connect(
         let found = names.find(&places, LOOK_UP).await;
         let since = *since.get_or_insert_with(Instant::now);
         let is_found = found.iter().any(|(_, addresses)| addresses.is_ok());
-        match dial::connect(found, prepare.clone(), protection, timeouts).await {
+        match dial::connect_or(
+            found,
+            names.sightings.of(&places),
+            prepare.clone(),
+            protection,
+            timeouts,
+        )
+        .await
+        {
             Ok(dialled) => {
                 let route = routes.iter().find(|route| route.addresses.contains(&dialled.place));
                 let sid = route.map(|route| route.sid);
@@ -440,6 +448,20 @@ mod tests {
         let listener = TcpListener::bind("127.91.0.4:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         (HostPort::new("127.91.0.4", port), listener)
+    }
+
+    #[tokio::test]
+    async fn a_leader_is_reached_at_its_new_address_while_dns_has_the_old_one() {
+        let (old, _open) = zebu_testkit::ports::firewalled();
+        let listener = TcpListener::bind(("127.91.0.3", old.port())).unwrap();
+        let new = listener.local_addr().unwrap();
+        let names = Arc::new(Names::new(move |_| Ok(vec![old])));
+        names.sightings.record("zk1", new.ip());
+        let route = Route {
+            sid: Sid(1),
+            addresses: vec![HostPort::new("zk1", old.port())],
+        };
+        assert_eq!(connect_once(&[route], &names).await.unwrap().1.address, new);
     }
 
     #[tokio::test]

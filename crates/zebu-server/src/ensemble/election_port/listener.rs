@@ -3,7 +3,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -161,6 +161,7 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
     let _guard = PanicGuard(port.clone());
     let timeout_ms = port.config.initial_message_timeout_ms;
     let mut received = Vec::with_capacity(256);
+    let local = socket.local_addr().map_or(address, canonical);
     let read = identify(&port, socket, address, &mut received);
     let identified = tokio::time::timeout(Duration::from_millis(timeout_ms), read).await;
     let identified = match identified.unwrap_or(Err(Refusal::Slow(timeout_ms))) {
@@ -177,6 +178,7 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
     };
     let greeted = match identified {
         Ok((message, transport)) => {
+            note_address(&port, &message, address.ip(), local.ip());
             let link = Link::new(transport, address, received);
             hand_over(&port, message, link, &stopping)
         }
@@ -194,6 +196,24 @@ async fn greet(port: Arc<Inner>, socket: TcpStream, address: SocketAddr, stoppin
             tracing::warn!(target: LOG_TARGET, peer = %address, %refusal, "closed a connection to the election port");
         } else {
             tracing::debug!(target: LOG_TARGET, peer = %address, %refusal, "closed a connection to the election port");
+        }
+    }
+}
+
+/// Remembers the address of a member that has passed the checks of TLS and SASL, in case DNS still has an older one.
+fn note_address(port: &Inner, message: &InitialMessage, peer: IpAddr, local: IpAddr) {
+    let sightings = &port.config.names.sightings;
+    if message.sid == port.config.sid {
+        return sightings.mark_mirror(peer);
+    }
+    // A proxy on this machine, as in a service mesh, hides the member's address.
+    if peer == local || peer.is_loopback() && !local.is_loopback() {
+        return;
+    }
+    // The sid is not enough: a server of another ensemble gets here if this server has inherited its peer's address.
+    for place in port.configured_addresses(message.sid) {
+        if message.addresses.contains(&place) {
+            sightings.record(&place.host, peer);
         }
     }
 }

@@ -224,22 +224,11 @@ impl PeerTask {
         }
         self.mailbox.begin_attempt();
         self.dialled_at = Some(Instant::now());
-        let timeout = self.port.connect_timeout();
-        let (port, addresses) = (self.port.clone(), self.addresses());
-        let connecting = async {
-            let found = port.config.names.find(&addresses, timeout).await;
-            let options = port.socket_options();
-            let timeouts = DialTimeouts {
-                answer: timeout,
-                again: Duration::ZERO,
-            };
-            let prepare = move |socket: &TcpSocket| options.apply(socket);
-            dial::connect(found, prepare, &port.config.protection, timeouts).await
-        };
+        let addresses = self.addresses();
         let connected = tokio::select! {
             biased;
             link = self.mailbox.connection() => return Step::Serve(link),
-            connected = connecting => connected,
+            connected = self.connect(&addresses) => connected,
         };
         let greeted = match connected {
             Ok(dialled) => {
@@ -281,6 +270,27 @@ impl PeerTask {
             Err(error) => {
                 self.retry_after(&error);
                 Step::Rest
+            }
+        }
+    }
+
+    /// Connects to one of the peer's addresses. Starts again if the peer calls from a new address meanwhile, because
+    /// its old one may stay silent until the timeout.
+    async fn connect(&self, places: &[HostPort]) -> Result<Dialled, String> {
+        let (names, options) = (&self.port.config.names, self.port.socket_options());
+        let prepare = move |socket: &TcpSocket| options.apply(socket);
+        let timeouts = DialTimeouts {
+            answer: self.port.connect_timeout(),
+            again: Duration::ZERO,
+        };
+        loop {
+            let found = names.find(places, timeouts.answer).await;
+            let seen = names.sightings.of(places);
+            let resolved = found.iter().flat_map(|(_, addresses)| addresses).flatten();
+            let known: Vec<_> = resolved.chain(seen.iter().map(|(_, at)| at)).copied().collect();
+            tokio::select! {
+                connected = dial::connect_or(found, seen, prepare, &self.port.config.protection, timeouts) => return connected,
+                () = names.sightings.moved(places, &known) => {}
             }
         }
     }

@@ -5,7 +5,7 @@ use zebu_link::protection::Protection;
 use super::*;
 
 /// Returns the settings of a server that accepts logins, and does not log in itself.
-fn sasl(is_required: bool) -> Protection {
+pub(super) fn sasl(is_required: bool) -> Protection {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("jaas.conf");
     let entry = r#"org.apache.zookeeper.server.auth.DigestLoginModule required user_a="x";"#;
