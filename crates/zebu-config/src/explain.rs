@@ -222,7 +222,11 @@ fn on_java(row: &Key, written: &Written) -> Option<String> {
 
 /// Describes the server id, which is read from the `myid` file.
 fn own_number(draft: &Draft) -> Option<ExplainedSetting> {
-    let sid = draft.config.server_id?.to_string();
+    let sid = draft
+        .config
+        .server_id
+        .filter(|_| !draft.config.lacks_my_id)?
+        .to_string();
     Some(ExplainedSetting {
         place: Place::File {
             path: draft.config.data_dir.join("myid"),

@@ -1,5 +1,7 @@
 //! Reads and checks the member list and this server's id.
 
+mod own_id;
+
 use std::fs::File;
 use std::io::Read;
 use std::net::Ipv4Addr;
@@ -114,11 +116,11 @@ impl Draft {
         Ok(())
     }
 
-    /// Reads this server's id from `myid`. If the server's line in the member list has a client port, uses that port.
+    /// Sets this server's id. If the server's line in the member list has a client port, uses that port.
     ///
     /// Source: `QuorumPeerConfig.setupMyId`, `setupClientPort`.
     pub(crate) fn finish_server_id(&mut self, settings: &Settings) -> Result<(), ConfigError> {
-        let Some(sid) = read_my_id(&self.config.data_dir, !self.config.is_distributed())? else {
+        let Some(sid) = self.find_server_id(settings)? else {
             return Ok(());
         };
         self.config.server_id = Some(sid);
@@ -163,6 +165,25 @@ impl Draft {
             }
         }
         Ok(())
+    }
+
+    /// Returns the id from `myid` or `ownId`. If both exist, they must agree.
+    fn find_server_id(&mut self, settings: &Settings) -> Result<Option<Sid>, ConfigError> {
+        let stored = read_my_id(&self.config.data_dir, !self.config.is_distributed())?;
+        let Some(setting) = settings.get("ownId") else {
+            return Ok(stored);
+        };
+        let host = dns_lookup::get_hostname().unwrap_or_default();
+        let sid = own_id::evaluate(&setting.value, &host).map_err(|allowed| setting.refuse(allowed))?;
+        if let Some(stored) = stored.filter(|stored| *stored != sid) {
+            let path = self.config.data_dir.join("myid");
+            return Err(setting.refuse(format!(
+                "the id in {path:?}: the data belongs to server {stored}, but this is server {sid}; attach this \
+                 server's own volume, or correct the id"
+            )));
+        }
+        self.config.lacks_my_id = stored.is_none();
+        Ok(Some(sid))
     }
 
     /// Adds a notice for `clientPort` or `clientPortAddress` if a membership change has made the setting outdated.

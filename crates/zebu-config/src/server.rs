@@ -39,8 +39,11 @@ pub struct Config {
     pub data_log_dir: PathBuf,
     /// Tick length in milliseconds (`tickTime`). Several time limits are given in ticks.
     pub tick_time_ms: u32,
-    /// This server's id in the ensemble, from the `myid` file in `data_dir`. A standalone server does not need one.
+    /// This server's id in the ensemble, from `ownId` or the `myid` file in `data_dir`. A standalone server does not
+    /// need one.
     pub server_id: Option<Sid>,
+    /// Whether the id comes from `ownId` alone, so that the server writes `myid` when it starts.
+    pub lacks_my_id: bool,
     /// Session timeouts and local sessions.
     pub sessions: Sessions,
     /// Limits for connections and requests, per client and in total.
@@ -146,6 +149,7 @@ impl Config {
             data_log_dir: PathBuf::new(),
             tick_time_ms: 3000,
             server_id: None,
+            lacks_my_id: false,
             sessions: Sessions::default(),
             limits: Limits::default(),
             request_throttle: RequestThrottle::default(),

@@ -95,6 +95,7 @@ impl Server {
         // recovery ran alongside such a server, it could delete a log record that is still being written.
         let ports = ClientPorts::open(&config, tls)?;
         let addresses = ports.addresses()?;
+        config.write_my_id()?;
         let recent_count = match config.is_distributed() {
             true => config.ensemble.commit_log_count as usize,
             false => 0,
@@ -141,6 +142,8 @@ impl Server {
         let metrics_ports = MetricsPorts::open(&config)?;
         let auth = auth_config(&config);
         let mut shared = Shared::new(config, auth, sasl, clock, store, replica);
+        let sightings = shared.config.data_dir.join("member-addresses");
+        shared.ensemble.names.sightings.keep_in(sightings);
         shared.stats.quota_refusals = quota_refusals;
         shared.clients.tls.clone_from(&ports.tls);
         *shared.clients.open_ports.get_mut() = addresses;

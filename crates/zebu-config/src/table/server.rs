@@ -78,6 +78,15 @@ pub(super) static KEYS: &[Key] = &[
     )
     .about("directory of the transaction log"),
     used(
+        "ownId",
+        Prefixed,
+        Set::Text {
+            allowed: "a number, hostname, or hostname+NUMBER",
+            set: |_, id| (!id.is_empty()).then_some(()),
+        },
+    )
+    .about("id of this server, in place of the file myid; hostname is the number at the end of the host name; exists only in zebu"),
+    used(
         "tickTime",
         FileOnly,
         Set::Count {

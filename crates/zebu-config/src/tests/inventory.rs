@@ -417,7 +417,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
 /// Keys that are omitted from the `DEFAULTS` table. A key is listed here if it has no default, if its default is not
 /// stored in a `Config` field, or if its value is validated but never used.
 const WITHOUT_DEFAULT: &str = "clientPort clientPortAddress dataDir dataLogDir 4lw.commands.whitelist electionAlg log.dir \
-    ssl.authProvider ssl.quorum.context.supplier.class";
+    ssl.authProvider ssl.quorum.context.supplier.class ownId";
 
 #[test]
 fn defaults_for_a_file_are_those_of_java() {

@@ -335,7 +335,12 @@ const CHANGES: &[(&str, Change)] = &[
 ];
 
 /// These keys are valid only in combination with other settings or files, so they have tests of their own.
-const ELSEWHERE: [&str; 3] = ["dynamicConfigFile", "secureClientPort", "secureClientPortAddress"];
+const ELSEWHERE: [&str; 4] = [
+    "dynamicConfigFile",
+    "ownId",
+    "secureClientPort",
+    "secureClientPortAddress",
+];
 
 fn key_of(line: &str) -> &str {
     line.split('=').next().unwrap_or_default()
