@@ -590,17 +590,17 @@ impl FileState {
 }
 
 fn states(settings: &TlsSettings) -> Vec<Option<FileState>> {
-    paths(settings).into_iter().map(|path| FileState::of(path)).collect()
+    paths(settings).iter().map(|path| FileState::of(path)).collect()
 }
 
-fn paths(settings: &TlsSettings) -> Vec<&PathBuf> {
+fn paths(settings: &TlsSettings) -> Vec<PathBuf> {
     let mut paths = Vec::new();
     for file in [&settings.key_store, &settings.trust_store].into_iter().flatten() {
-        paths.push(&file.path);
+        paths.extend(file.files());
         if let Password::File(path) = &file.password {
-            paths.push(path);
+            paths.push(path.clone());
         }
     }
-    paths.extend(&settings.crl_file);
+    paths.extend(settings.crl_file.clone());
     paths
 }

@@ -2,7 +2,8 @@
 //!
 //! As in Java, the format is detected from the content, so a PKCS12 file called `server.jks` can be read. Java's
 //! restrictions on PEM keys (`PemReader`) do not apply: all of OpenSSL's encryption schemes are accepted, as are the
-//! older RSA and elliptic-curve key formats.
+//! older RSA and elliptic-curve key formats. A key store may also be a folder with `tls.key` and `tls.crt`, which is how
+//! Kubernetes mounts a TLS secret.
 
 mod chain;
 mod error;
@@ -12,7 +13,7 @@ mod pkcs12;
 
 use std::fs::File;
 use std::io::Read as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -72,8 +73,18 @@ impl StoreFile {
             .map_err(StoreError::at(&self.path))
     }
 
+    /// Returns the files that make up the store.
+    pub(crate) fn files(&self) -> Vec<PathBuf> {
+        let of_secret = ["tls.key", "tls.crt"].map(|name| self.path.join(name));
+        match of_secret.iter().all(|path| path.exists()) {
+            true => of_secret.into(),
+            false => vec![self.path.clone()],
+        }
+    }
+
     fn contents(&self, password: &Secret) -> Result<Contents, Problem> {
-        let bytes = read(&self.path)?;
+        let parts: Result<Vec<_>, _> = self.files().iter().map(|path| read(path)).collect();
+        let bytes = parts?.join(&b'\n');
         match Kind::of(&bytes) {
             Some(Kind::Jks) => jks::parse(&bytes, password),
             Some(Kind::Pkcs12) => pkcs12::parse(&bytes, password),
