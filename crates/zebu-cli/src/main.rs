@@ -14,6 +14,7 @@ mod log;
 mod manual;
 mod options;
 mod past;
+mod pod;
 mod protection;
 mod purge;
 mod scripting;
@@ -50,6 +51,8 @@ enum Command {
     CheckConfig(check_config::CheckConfig),
     Doctor(doctor::Doctor),
     Inspect(inspect::Inspect),
+    #[command(subcommand, hide = true)]
+    Pod(pod::Pod),
     Purge(purge::Purge),
     Shell(shell::Shell),
     Status(status::Status),
@@ -75,6 +78,7 @@ fn main() -> ExitCode {
         Command::CheckConfig(check) => check.run(),
         Command::Doctor(doctor) => doctor.run(),
         Command::Inspect(inspect) => inspect.run(),
+        Command::Pod(pod) => pod.run(),
         Command::Purge(purge) => purge.run(),
         Command::Shell(shell) => shell.run(),
         Command::Status(status) => status.run(),
