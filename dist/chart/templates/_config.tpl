@@ -1,0 +1,153 @@
+{{/* The settings that the user has chosen: `config`, and the variables of Bitnami's image. */}}
+{{- define "zebu.chosenSettings" -}}
+{{- $all := dict }}
+{{- $numbers := dict "ZOO_MAX_CNXNS" "maxCnxns" "ZOO_ADMIN_SERVER_PORT_NUMBER" "admin.serverPort" }}
+{{- $switches := dict "ZOO_ENABLE_ADMIN_SERVER" "admin.enableServer" "ZOO_FIPS_MODE" "fips-mode" "ZOO_RECONFIG_ENABLED" "reconfigEnabled" }}
+{{- range include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray }}
+  {{- $isText := and (hasKey . "value") (not (contains "$(" (toString .value))) (not (hasSuffix "_FILE" .name)) }}
+  {{- if and $isText (hasPrefix "ZOO_CFG_" .name) (ne .name "ZOO_CFG_EXTRA") }}
+    {{- $_ := set $all (trimPrefix "ZOO_CFG_" .name | replace "_" ".") .value }}
+  {{- else if and $isText (hasKey $numbers .name) }}
+    {{- $_ := set $all (get $numbers .name) .value }}
+  {{- else if and $isText (hasKey $switches .name) }}
+    {{- $_ := set $all (get $switches .name) (has (toString .value | lower) (list "yes" "true" "1")) }}
+  {{- else if and (hasPrefix "ZOO_" .name) (ne .name "ZOO_HEAP_SIZE") }}
+    {{- fail (printf "extraEnvVars: %s is not understood, and may protect the ensemble. Use the chart's value for it, or put its setting into `config`" .name) }}
+  {{- end }}
+{{- end }}
+{{- if get $all "admin.enableServer" }}{{ $all = merge $all (dict "admin.serverAddress" "0.0.0.0") }}{{ end }}
+{{- range $key, $value := .Values.config }}{{ $_ := set $all $key $value }}{{ end }}
+{{- toJson $all }}
+{{- end }}
+
+{{/* All text in which the user may have set a key. */}}
+{{- define "zebu.chosenText" -}}
+{{ include "zebu.chosenSettings" . }} {{ .Values.jvmFlags }} {{ toJson .Values.extraEnvVars }}
+{{- end }}
+
+{{/* Not empty if the chart defines the superuser. It must not replace the user's, who may hide in flags from a secret. */}}
+{{- define "zebu.definesSuperuser" -}}
+{{ if not (regexMatch `DigestAuthenticationProvider|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom` (include "zebu.chosenText" .)) }}true{{ end }}
+{{- end }}
+
+{{- define "zebu.hasSuperuser" -}}
+{{ if or (include "zebu.definesSuperuser" .) (.Values.auth.superuser).existingSecret }}true{{ end }}
+{{- end }}
+
+{{/* Not empty if jobs change the members with reconfig, which skipACL would open to every client. */}}
+{{- define "zebu.reconfigures" -}}
+{{- $isOff := regexMatch `skipACL|reconfigEnabled\W+false` (include "zebu.chosenText" .) }}
+{{- if and (include "zebu.hasSuperuser" .) (not $isOff) (not .Values.zooServers) }}true{{ end }}
+{{- end }}
+
+{{/* The server.N lines. They have no client ports, because a running ensemble keeps its list, and would keep them open. */}}
+{{- define "zebu.members" -}}
+{{- $lines := list }}
+{{- range $index, $server := regexSplit `[\s,;]+` (tpl (.Values.zooServers | default "") .) -1 | compact }}
+  {{- $parts := append (splitList "::" $server) (add1 $index) }}
+  {{- $lines = append $lines (printf "server.%v=%s" (index $parts 1) (first $parts)) }}
+{{- else }}
+  {{- $ports := .Values.containerPorts }}
+  {{- range until (int .Values.replicaCount) }}
+    {{- $host := printf "%s-%d.%s" (include "zebu.fullname" $) . (include "zebu.domain" $) }}
+    {{- $lines = append $lines (printf "server.%d=%s:%v:%v" (add . $.Values.minServerId) $host $ports.follower $ports.election) }}
+  {{- end }}
+{{- end }}
+{{- join "\n" $lines }}
+{{- end }}
+
+{{/* (list $ "client" or "quorum"): the paths of the stores, and of their passwords if they have any. */}}
+{{- define "zebu.stores" -}}
+{{- $side := last . }}
+{{- $tls := get (first .).Values.tls $side }}
+{{- $folder := print "/etc/zebu/tls-" $side }}
+{{- $isJava := and $tls.existingSecret (or $tls.existingSecretKeystoreKey $tls.keystorePassword $tls.passwordsSecretName) }}
+{{- $name := include "zebu.secretName" (list (first .) $tls.existingSecret (print $side "-crt")) }}
+{{- with include "zebu.storedSecret" (list (first .) $name) | fromJson }}
+  {{- $isJava = not (and (hasKey . "tls.key") (hasKey . "ca.crt")) }}
+  {{- if and $isJava (not (hasKey . ($tls.existingSecretKeystoreKey | default "zookeeper.keystore.jks"))) }}
+    {{- fail (printf "tls.%s: the secret %s needs tls.key, tls.crt and ca.crt, or Java key stores" $side $name) }}
+  {{- end }}
+{{- end }}
+{{- range $kind := list "key" "trust" }}
+{{ $kind }}:
+  {{- if $isJava }}
+  location: {{ $folder }}/{{ get $tls (printf "existingSecret%sstoreKey" (title $kind)) | default (printf "zookeeper.%sstore.jks" $kind) }}
+  {{- if or $tls.passwordsSecretName (get $tls (print $kind "storePassword")) }}
+  passwordPath: {{ $folder }}-passwords/{{ and $tls.passwordsSecretName (get $tls (printf "passwordsSecret%sstoreKey" (title $kind))) | default (print $kind "store-password") }}
+  {{- end }}
+  {{- else }}
+  location: {{ $folder }}{{ if eq $kind "trust" }}/ca.crt{{ end }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{- define "zebu.ownSettings" -}}
+{{- $values := .Values }}
+{{- $chosen := include "zebu.chosenText" . }}
+{{- pick $values "tickTime" "initLimit" "syncLimit" "preAllocSize" "snapCount" "maxClientCnxns" "maxSessionTimeout" | toYaml }}
+dataDir: /bitnami/zookeeper/data
+{{- with $values.dataLogDir }}
+dataLogDir: {{ quote . }}
+{{- end }}
+clientPort: {{ $values.containerPorts.client }}
+{{- if $values.service.disableBaseClientPort }}
+clientPortAddress: 127.0.0.1
+{{- end }}
+{{- range $key, $value := dict "admin.serverAddress" "127.0.0.1" "admin.serverPort" $values.containerPorts.adminServer "console.nodes" "local" }}
+{{- if not (contains $key $chosen) }}
+{{ $key }}: {{ $value | default 8080 }}
+{{- end }}
+{{- end }}
+4lw.commands.whitelist: {{ quote $values.fourlwCommandsWhitelist }}
+autopurge.snapRetainCount: {{ $values.autopurge.snapRetainCount }}
+autopurge.purgeInterval: {{ $values.autopurge.purgeInterval }}
+log.level: {{ lower $values.logLevel | replace "all" "trace" | replace "fatal" "error" | quote }}
+quorumListenOnAllIPs: {{ $values.listenOnAllIPs }}
+standaloneEnabled: false
+reconfigEnabled: {{ include "zebu.reconfigures" . | default false }}
+{{- if $values.metrics.enabled }}
+metricsProvider.className: org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider
+metricsProvider.httpPort: {{ include "zebu.metricsPort" . }}
+{{- end }}
+{{- if or $values.auth.client.enabled $values.auth.quorum.enabled }}
+java.security.auth.login.config: /conf/jaas.conf
+{{- end }}
+{{- if $values.auth.client.enabled }}
+authProvider.1: org.apache.zookeeper.server.auth.SASLAuthenticationProvider
+{{- end }}
+{{- if $values.auth.quorum.enabled }}
+quorum.auth.enableSasl: true
+quorum.auth.learnerRequireSasl: true
+quorum.auth.serverRequireSasl: true
+{{- end }}
+{{- if $values.tls.client.enabled }}
+secureClientPort: {{ $values.containerPorts.tls }}
+{{- end }}
+{{- if $values.tls.quorum.enabled }}
+sslQuorum: true
+{{- end }}
+{{- range $side, $prefix := dict "client" "ssl" "quorum" "ssl.quorum" }}
+{{- if (get $values.tls $side).enabled }}
+{{ $prefix }}.clientAuth: {{ (get $values.tls $side).auth }}
+{{- range $kind, $store := include "zebu.stores" (list $ $side) | fromYaml }}
+{{- range $key, $path := $store }}
+{{ $prefix }}.{{ $kind }}Store.{{ $key }}: {{ $path }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* zoo.cfg without the members. JSON prints large numbers without an exponent. */}}
+{{- define "zebu.settings" -}}
+{{- $all := include "zebu.ownSettings" . | fromYaml }}
+{{- range $key, $value := include "zebu.chosenSettings" . | fromJson }}{{ $_ := set $all $key $value }}{{ end }}
+{{- range $key, $value := $all }}
+{{ $key }}={{ kindIs "string" $value | ternary $value (toJson $value) | replace `\` `\\` | replace "\n" `\n` | replace "\r" `\r` }}
+{{- end }}
+{{- end }}
+
+{{- define "zebu.metricsPort" -}}
+{{ .Values.metrics.containerPort | default .Values.containerPorts.metrics }}
+{{- end }}

@@ -1,0 +1,4 @@
+{{- range .Values.extraDeploy }}
+---
+{{ include "zebu.render" (list $ .) }}
+{{- end }}

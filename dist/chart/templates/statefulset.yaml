@@ -1,0 +1,123 @@
+{{- include "zebu.checkValues" . }}
+{{- $values := .Values }}
+{{- $live := lookup "apps/v1" "StatefulSet" (include "zebu.namespace" .) (include "zebu.fullname" .) }}
+{{- if and $live (not $values.zooServers) }}{{ include "zebu.checkMembers" (list . $live) }}{{ end }}
+{{- $replacesJava := and $live (not (dig "metadata" "annotations" "zebu/members" "" $live)) }}
+{{- $isOrdered := eq $values.podManagementPolicy "OrderedReady" }}
+{{- $selector := include "zebu.selector" (list . "zookeeper") }}
+{{- $local := printf "127.0.0.1:%v" $values.containerPorts.client }}
+{{- $drainSeconds := hasKey $values "drainSeconds" | ternary $values.drainSeconds 5 }}
+{{- $persistence := $values.persistence }}
+{{- $volumes := dict "data" $persistence }}
+{{- if $values.dataLogDir }}{{ $_ := set $volumes "data-log" $persistence.dataLogDir }}{{ end }}
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "zebu.metadata" (dict "root" . "labels" (dict "role" "zookeeper") "annotations" (dict "zebu/members" (include "zebu.members" .))) }}
+spec:
+  replicas: {{ $values.replicaCount }}
+  serviceName: {{ include "zebu.headless" . }}
+  {{- pick $values "podManagementPolicy" "updateStrategy" "revisionHistoryLimit" | toYaml | nindent 2 }}
+  {{- /* Java servers find a new pod only when the caches of DNS and of the JVM have expired. */}}
+  minReadySeconds: {{ get $values "minReadySeconds" | toString | default (or $replacesJava $isOrdered | ternary 60 0) }}
+  selector:
+    matchLabels: {{ $selector }}
+  template:
+    metadata:
+      labels: {{ include "zebu.labels" (list . "zookeeper" $values.podLabels) }}
+      annotations: {{ include "zebu.podAnnotations" . }}
+    spec:
+      {{- include "zebu.pod" . | nindent 6 }}
+      serviceAccountName: {{ include "zebu.serviceAccount" . }}
+      enableServiceLinks: {{ $values.enableServiceLinks }}
+      terminationGracePeriodSeconds: {{ add $drainSeconds 30 }}
+      affinity: {{- include "zebu.render" (list . $values.affinity) | default (include "zebu.affinity" . | trim) | default "{}" | nindent 8 }}
+      topologySpreadConstraints:
+        {{- with $values.topologySpreadConstraints }}
+        {{- include "zebu.render" (list $ .) | nindent 8 }}
+        {{- else }}
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {{ $selector }}
+        {{- end }}
+      initContainers:
+        {{- include "zebu.prepare" . | nindent 8 }}
+        {{- include "zebu.render" (list . $values.initContainers) | nindent 8 }}
+      containers:
+        - name: zookeeper
+          {{- include "zebu.container" . | nindent 10 }}
+          args: [serve, -D, ownId=hostname+{{ int $values.minServerId }}, /conf/zoo.cfg]
+          env: {{ include "zebu.env" . }}
+          resources: {{ include "zebu.resources" . }}
+          ports:
+            {{- if not $values.service.disableBaseClientPort }}
+            - {name: client, containerPort: {{ $values.containerPorts.client }}}
+            {{- end }}
+            {{- if $values.tls.client.enabled }}
+            - {name: client-tls, containerPort: {{ $values.containerPorts.tls }}}
+            {{- end }}
+            - {name: follower, containerPort: {{ $values.containerPorts.follower }}}
+            - {name: election, containerPort: {{ $values.containerPorts.election }}}
+            - {name: http-admin, containerPort: {{ $values.containerPorts.adminServer | default 8080 }}}
+            {{- if $values.metrics.enabled }}
+            - {name: metrics, containerPort: {{ include "zebu.metricsPort" . }}}
+            {{- end }}
+          {{- /* With OrderedReady, the first pod would wait forever for a quorum. */}}
+          {{- range $probe, $question := dict "startupProbe" "startup" "livenessProbe" "live" "readinessProbe" (ternary "startup" "ready" $isOrdered) }}
+          {{- $custom := get $values (print "custom" (title $probe)) }}
+          {{- if $custom }}
+          {{ $probe }}: {{- include "zebu.render" (list $ $custom) | nindent 12 }}
+          {{- else if (get $values $probe).enabled }}
+          {{ $probe }}:
+            exec:
+              command: [zebu, health, {{ $question }}, {{ quote $local }}]
+            {{- omit (get $values $probe) "enabled" "probeCommandTimeout" | toYaml | nindent 12 }}
+          {{- end }}
+          {{- end }}
+          {{- $hooks := include "zebu.render" (list . $values.lifecycleHooks) | fromYaml }}
+          {{- if and (include "zebu.hasSuperuser" .) (not $hooks.preStop) }}
+          {{- $login := empty (include "zebu.definesSuperuser" .) | ternary "/etc/zebu/chart/superuser" "/conf/superuser" }}
+          {{- $drain := list "zebu" "drain" "-s" $local "--auth-file" $login "--over" (print $drainSeconds "s") "--force" "--timeout" "10000" }}
+          {{- if $values.auth.client.enabled }}{{ $drain = append $drain "--jaas=/conf/jaas.conf" }}{{ end }}
+          {{- $_ := set $hooks "preStop" (dict "exec" (dict "command" $drain)) }}
+          {{- end }}
+          lifecycle: {{ toJson $hooks }}
+          volumeMounts:
+            - {name: data, mountPath: /bitnami/zookeeper}
+            {{- with $values.dataLogDir }}
+            - {name: data-log, mountPath: {{ quote . }}}
+            {{- end }}
+            {{- include "zebu.mounts" . | nindent 12 }}
+        {{- include "zebu.render" (list . $values.sidecars) | nindent 8 }}
+      volumes:
+        {{- $claims := dict }}
+        {{- range $name, $volume := $volumes }}
+        {{- if not $persistence.enabled }}
+        - {name: {{ $name }}, emptyDir: {}}
+        {{- else if $volume.existingClaim }}
+        - {name: {{ $name }}, persistentVolumeClaim: {claimName: {{ tpl $volume.existingClaim $ | quote }}}}
+        {{- else }}
+        {{- $_ := set $claims $name $volume }}
+        {{- end }}
+        {{- end }}
+        {{- include "zebu.volumes" . | nindent 8 }}
+  {{- with $claims }}
+  volumeClaimTemplates:
+    {{- range $name, $volume := . }}
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: {{ $name }}
+        {{- include "zebu.fields" (list $ (pick $persistence "annotations" "labels")) | indent 8 }}
+      spec:
+        accessModes: {{ toJson $persistence.accessModes }}
+        resources:
+          requests:
+            storage: {{ quote $volume.size }}
+        {{- with coalesce ($values.global).storageClass $persistence.storageClass ($values.global).defaultStorageClass }}
+        storageClassName: {{ trimPrefix "-" . | quote }}
+        {{- end }}
+        {{- include "zebu.fields" (list $ (pick $volume "selector")) | indent 8 }}
+    {{- end }}
+  {{- end }}
