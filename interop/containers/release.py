@@ -1,0 +1,129 @@
+"""A Helm release in the test's cluster, and a client that keeps writing to it."""
+
+import contextlib
+import itertools
+import json
+import os
+import threading
+import time
+import urllib.request
+
+from kazoo.exceptions import ConnectionLoss, SessionExpiredError
+
+from tools import CHART, HELM, SCRATCH, ZEBU, run, session, until
+
+NAME = "zk-zookeeper"
+
+
+class Release:
+    """The release zk, in a namespace that enforces the policy `restricted`."""
+
+    def __init__(self, namespace):
+        self.namespace = namespace
+        self.apply("Namespace", namespace, labels={"pod-security.kubernetes.io/enforce": "restricted"})
+        for claim in ["backup", *(f"data-{NAME}-{ordinal}" for ordinal in range(4))]:
+            folder = SCRATCH / namespace / claim
+            folder.mkdir(parents=True)
+            os.chown(folder, 1001, 1001)
+            spec = {"capacity": {"storage": "8Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": str(folder)}}
+            self.apply(
+                "PersistentVolume", f"{namespace}-{claim}", spec={**spec, "claimRef": {"namespace": namespace, "name": claim}}
+            )
+
+    def kubectl(self, *arguments, **options):
+        return run("kubectl", "--cache-dir=/run/cache", "-n", self.namespace, *arguments, **options)
+
+    def apply(self, kind, name, labels=None, **fields):
+        manifest = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": labels}, **fields}
+        self.kubectl("apply", "--validate=false", "-f-", input=json.dumps(manifest))
+
+    def helm(self, *arguments, **options):
+        run(HELM, "-n", self.namespace, *arguments, "--wait", "--timeout=10m", **options)
+        self.kubectl("rollout", "status", f"statefulset/{NAME}", "--timeout=10m")
+
+    def upgrade(self, chart=CHART, image="small", **values):
+        image = {"registry": "localhost", "repository": image, "tag": "test", "pullPolicy": "Never"}
+        values = {"replicaCount": 3, "resourcesPreset": "none", "image": image, **values}
+        self.helm("upgrade", "--install", "zk", chart, "-f-", input=json.dumps(values))
+
+    def ready(self):
+        """Returns the addresses to which the service would send clients, by pod."""
+        url = f"http://127.0.0.1:8001/api/v1/namespaces/{self.namespace}/pods?labelSelector=app.kubernetes.io/component=zookeeper"
+        with urllib.request.urlopen(url) as response:
+            pods = json.load(response)["items"]
+        return {
+            pod["metadata"]["name"]: f"{pod['status']['podIP']}:2181"
+            for pod in pods
+            if "deletionTimestamp" not in pod["metadata"]
+            and any((one["type"], one["status"]) == ("Ready", "True") for one in pod["status"].get("conditions", []))
+        }
+
+    def serving(self, count=3):
+        """Waits until this many pods serve, and returns their answers to srvr."""
+
+        def answers():
+            found = {pod: run(ZEBU, "word", "srvr", address) for pod, address in self.ready().items()}
+            return sum("Mode: " in answer for answer in found.values()) == len(found) == count and found
+
+        return until(f"{count} pods serve", answers)
+
+    def leader(self):
+        return next(pod for pod, answer in self.serving().items() if "Mode: leader" in answer)
+
+    def zebu(self, *arguments, pod=f"{NAME}-0"):
+        return self.kubectl("exec", pod, "--", "zebu", *arguments)
+
+
+class Writer:
+    """Creates a node every 50 ms, in a session with a timeout of 10 s."""
+
+    def __init__(self, release):
+        self.release = release
+        self.acknowledged = {}
+
+    @contextlib.contextmanager
+    def during(self, what, *, keeps_session=True):
+        """Writes during the block. Afterwards, each server must have every write that was ever acknowledged."""
+        first, done = len(self.acknowledged), threading.Event()
+        with session(list(self.release.ready().values())) as client:
+            client.ensure_path("/writes")
+            before = client.client_id
+            threads = [threading.Thread(target=task, args=(client, done), daemon=True) for task in (self._write, self._route)]
+            for thread in threads:
+                thread.start()
+            try:
+                self._progress()
+                yield
+                self._progress()
+            finally:
+                done.set()
+                for thread in threads:
+                    thread.join(30)
+            is_kept = client.client_id == before
+        times = list(self.acknowledged.values())[first:]
+        self.pause = max(later - earlier for earlier, later in itertools.pairwise(times))
+        print(
+            f"measured: {what}: {len(times)} writes, longest pause {self.pause:.2f} s, session {'kept' if is_kept else 'expired'}"
+        )
+        for address in until("a pod is ready", self.release.ready).values():
+            with session(address) as client:
+                client.sync("/writes")
+                assert not self.acknowledged.keys() - client.get_children("/writes"), f"{what}: {address} has lost writes"
+        assert is_kept or not keeps_session, what
+
+    def _progress(self):
+        count = len(self.acknowledged)
+        until("writes succeed", lambda: len(self.acknowledged) > count + 5)
+
+    def _write(self, client, done):
+        while not done.wait(0.05):
+            name = str(time.monotonic_ns())
+            with contextlib.suppress(ConnectionLoss, SessionExpiredError):
+                client.create(f"/writes/{name}")
+                self.acknowledged[name] = time.monotonic()
+
+    def _route(self, client, done):
+        """Does the work of kube-proxy."""
+        while not done.wait(0.5):
+            if ready := self.release.ready():
+                client.set_hosts(list(ready.values()))
