@@ -4,11 +4,13 @@ import contextlib
 import itertools
 import json
 import os
+import random
 import threading
 import time
 import urllib.request
 
 from kazoo.exceptions import ConnectionLoss, SessionExpiredError
+from kazoo.handlers.threading import SequentialThreadingHandler
 
 from tools import CHART, HELM, SCRATCH, ZEBU, run, session, until
 
@@ -74,6 +76,20 @@ class Release:
         return self.kubectl("exec", pod, "--", "zebu", *arguments)
 
 
+class Service(SequentialThreadingHandler):
+    """Does the work of kube-proxy for kazoo: sends each new connection to one of the ready pods."""
+
+    def __init__(self, release):
+        super().__init__()
+        self.release = release
+
+    def create_connection(self, address, **options):
+        hosts = [pod.split(":")[0] for pod in self.release.ready().values()]
+        if not hosts:
+            raise ConnectionRefusedError
+        return super().create_connection(address=(random.choice(hosts), address[1]), **options)
+
+
 class Writer:
     """Creates a node every 50 ms, in a session with a timeout of 10 s."""
 
@@ -85,20 +101,18 @@ class Writer:
     def during(self, what, *, keeps_session=True):
         """Writes during the block. Afterwards, each server must have every write that was ever acknowledged."""
         first, done = len(self.acknowledged), threading.Event()
-        with session(list(self.release.ready().values())) as client:
+        with session("127.0.0.1", handler=Service(self.release)) as client:
             client.ensure_path("/writes")
             before = client.client_id
-            threads = [threading.Thread(target=task, args=(client, done), daemon=True) for task in (self._write, self._route)]
-            for thread in threads:
-                thread.start()
+            thread = threading.Thread(target=self._write, args=(client, done), daemon=True)
+            thread.start()
             try:
                 self._progress()
                 yield
                 self._progress()
             finally:
                 done.set()
-                for thread in threads:
-                    thread.join(30)
+                thread.join(30)
             is_kept = client.client_id == before
         times = list(self.acknowledged.values())[first:]
         self.pause = max(later - earlier for earlier, later in itertools.pairwise(times))
@@ -121,9 +135,3 @@ class Writer:
             with contextlib.suppress(ConnectionLoss, SessionExpiredError):
                 client.create(f"/writes/{name}")
                 self.acknowledged[name] = time.monotonic()
-
-    def _route(self, client, done):
-        """Does the work of kube-proxy."""
-        while not done.wait(0.5):
-            if ready := self.release.ready():
-                client.set_hosts(list(ready.values()))
