@@ -138,14 +138,6 @@ impl Client {
         accepted(ticket.wait(self.request_timeout())?)
     }
 
-    /// Waits for the reply to a getChildren2 request sent with [`Client::submit`].
-    ///
-    /// # Errors
-    /// If no reply arrives, or the server rejected the request.
-    pub fn wait_children(&self, ticket: Ticket) -> Result<Vec<String>, ClientError> {
-        Ok(response::children(&self.wait(ticket)?)?.0)
-    }
-
     /// Sends a request that may change the tree. It is never retried, because the server may have executed it.
     fn write(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
         self.wait(self.submit(request)?)

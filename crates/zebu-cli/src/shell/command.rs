@@ -229,6 +229,7 @@ impl Command {
         if let [word] = rest
             && !word.quoted
             && matches!(word.text.as_str(), "-?" | "-h" | "--help")
+            && spec.option(&word.text[1..]).is_none()
         {
             let command = Self::Help { about: Some(spec.name) };
             return Ok(Some(Parsed { command, remark: None }));
