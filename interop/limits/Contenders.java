@@ -1,5 +1,6 @@
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.nio.file.StandardOpenOption;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ThreadLocalRandom;
@@ -10,6 +11,7 @@ import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.framework.state.ConnectionState;
 import org.apache.curator.retry.RetryForever;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.data.Stat;
 
 /**
  * Curator clients, each with its own session, that compete for a mutex until the process is killed.
@@ -17,6 +19,8 @@ import org.apache.zookeeper.KeeperException;
  * <p>Arguments: the connect string, and a file that contains the path of the mutex and may be replaced at any time.
  * Prints a line for each event: {@code held}, {@code refused}, or {@code violation:} and what happened. The clients
  * share one process, so they can see whether two of them hold the mutex without relying on a clock or on the servers.
+ * For a comparison with other processes, a holder appends the zxid of its node to the file {@code turns} beside that
+ * file, at the start and at the end of its turn.
  */
 public final class Contenders {
     private static final int CLIENTS = 4;
@@ -51,7 +55,7 @@ public final class Contenders {
         client.start();
         try {
             while (true) {
-                takeTurn(number, client, Files.readString(file));
+                takeTurn(number, client, Files.readString(file), file.resolveSibling("turns"));
             }
         } catch (Exception error) {
             violation(number, "has failed, perhaps to release the mutex: " + error);
@@ -59,7 +63,7 @@ public final class Contenders {
         }
     }
 
-    private static void takeTurn(int number, CuratorFramework client, String path) throws Exception {
+    private static void takeTurn(int number, CuratorFramework client, String path, Path turns) throws Exception {
         Mutex mutex = new Mutex(client, path);
         try {
             if (!mutex.acquire(10, TimeUnit.SECONDS)) {
@@ -74,14 +78,22 @@ public final class Contenders {
         if (other != null) {
             violation(number, "holds " + path + " together with client " + other);
         }
+        record(number, client, mutex, turns);
         // Some turns last through a whole restore or election.
         Thread.sleep(ThreadLocalRandom.current().nextInt(10) == 0 ? 1500 : 50);
-        if (client.checkExists().forPath(mutex.node()) == null) {
-            violation(number, "holds the mutex, but its node is gone: " + mutex.node());
-        }
+        record(number, client, mutex, turns);
         HOLDERS.remove(path, number);
         mutex.release();
         System.out.println("held");
+    }
+
+    private static void record(int number, CuratorFramework client, Mutex mutex, Path turns) throws Exception {
+        Stat stat = client.checkExists().forPath(mutex.node());
+        if (stat == null) {
+            violation(number, "holds the mutex, but its node is gone: " + mutex.node());
+            return;
+        }
+        Files.writeString(turns, stat.getCzxid() + " curator\n", StandardOpenOption.CREATE, StandardOpenOption.APPEND);
     }
 
     private static void violation(int number, String what) {

@@ -5,18 +5,32 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use zebu_testkit::java::FAST_START;
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
 use crate::context::Context;
+use crate::install::{self, Need};
 use crate::interop::java_clients::libraries;
 use crate::javac;
+use crate::report::Progress;
 
 const SUITE: &str = "limits";
 
-pub(super) fn compile(context: &Context) -> Result<()> {
+/// Installs and compiles the clients for a run of `suite` from the command line, which also needs `more`.
+pub(crate) fn prepare(workspace: &Workspace, suite: &'static str, more: &[Need]) -> Result<()> {
+    let progress = Progress::start(1, 1, suite, "prepare the Curator clients");
+    let context = Context::new(workspace.clone(), suite, progress.clone())?;
+    let needs = [Need::Java, Need::JavaClientTests, Need::Iproute2].iter().chain(more);
+    install::install(&context, &needs.copied().collect())
+        .and_then(|_| compile(&context))
+        .with_context(|| format!("see {}", context.log_path().display()))?;
+    progress.finish("the Curator clients are ready");
+    Ok(())
+}
+
+pub(crate) fn compile(context: &Context) -> Result<()> {
     let workspace = context.workspace();
     let mut javac = javac::command(&workspace.interop_target(SUITE))?;
     javac.arg("-cp").arg(libraries(workspace).join("*"));
@@ -26,7 +40,7 @@ pub(super) fn compile(context: &Context) -> Result<()> {
 }
 
 /// The process of the clients. Dropping this value kills it.
-pub(super) struct Contenders {
+pub(crate) struct Contenders {
     process: Process,
     /// The file from which the clients read the path of the mutex.
     file: PathBuf,
@@ -34,7 +48,7 @@ pub(super) struct Contenders {
 }
 
 impl Contenders {
-    pub(super) fn start(workspace: &Workspace, folder: &Path, servers: &[SocketAddr]) -> Result<Self> {
+    pub(crate) fn start(workspace: &Workspace, folder: &Path, servers: &[SocketAddr]) -> Result<Self> {
         let file = folder.join("mutex");
         fs::write(&file, "/locks/0")?;
         let servers: Vec<String> = servers.iter().map(ToString::to_string).collect();
@@ -69,7 +83,7 @@ impl Contenders {
     }
 
     /// Fails if the clients have seen a violation, or no longer run.
-    pub(super) fn check(&mut self) -> Result<()> {
+    pub(crate) fn check(&mut self) -> Result<()> {
         let log = fs::read_to_string(self.process.log())?;
         if let Some(violation) = log.lines().find(|line| line.starts_with("violation")) {
             bail!("{violation}");

@@ -10,12 +10,12 @@
 //!
 //! The whole run is isolated in its own namespaces ([`zebu_testkit::ensemble::isolation`]).
 
-mod contenders;
+pub(crate) mod contenders;
 mod ledger;
 mod rounds;
 mod servers;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::env;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -27,9 +27,6 @@ use zebu_testkit::random::Random;
 use zebu_testkit::workspace::Workspace;
 
 use crate::chaos;
-use crate::context::Context;
-use crate::install::{self, Need};
-use crate::report::Progress;
 use contenders::Contenders;
 use ledger::Ledger;
 use rounds::Round;
@@ -72,15 +69,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     if options.zebu.is_none() {
         chaos::build(workspace)?;
     }
-    let progress = Progress::start(1, 1, "limits", "prepare the Curator clients");
-    let context = Context::new(workspace.clone(), "limits", progress.clone())?;
-    install::install(
-        &context,
-        &BTreeSet::from([Need::Java, Need::JavaClientTests, Need::Iproute2]),
-    )
-    .and_then(|_| contenders::compile(&context))
-    .with_context(|| format!("see {}", context.log_path().display()))?;
-    progress.finish("the Curator clients are ready");
+    contenders::prepare(workspace, "limits", &[])?;
     let status = isolation::command(env::args_os().skip(1))?.status();
     Ok(status
         .context("cannot start unshare: it comes with util-linux")?
