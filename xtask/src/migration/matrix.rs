@@ -302,6 +302,8 @@ pub(super) fn setup(local_sessions: bool) -> Setup {
         "preAllocSize=64",
         "maxClientCnxns=0",
         "maxSessionTimeout=600000",
+        // Several JVMs at once can keep a server from running for more than the default of a second.
+        "silenceLimitMs=5000",
     ]
     .map(str::to_owned)
     .into();

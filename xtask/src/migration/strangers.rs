@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 
 use zebu_testkit::client::{Op, Session, is_hang};
 use zebu_testkit::ensemble::Ensemble;
@@ -58,6 +58,7 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let program = member.program();
         let open = || Session::open_within(member.client(), SESSION_MS, PATIENCE);
         let mut witness = open()?;
+        let searches = searches_for_a_leader(member.client())?;
         // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
         // With such a leader, send this request only to zebu members, which do not forward it.
         let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
@@ -80,9 +81,18 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
             let written = witness.must(&Op::set(ROOT, "odd", -1));
             written.with_context(|| format!("{op:?} of one client cost another one its connection"))?;
         }
+        // zebu keeps its connections while it joins its leader again, so the witness alone would not notice.
+        let has_stayed = searches_for_a_leader(member.client())? == searches;
+        ensure!(has_stayed, "a request cost {} its leader", member.name());
         witness.close()?;
     }
     Ok(())
+}
+
+fn searches_for_a_leader(address: std::net::SocketAddr) -> Result<String> {
+    let values = crate::process::four_letter_word_within(address, "mntr", PATIENCE)?;
+    let count = values.lines().find_map(|line| line.strip_prefix("zk_looking_count"));
+    Ok(count.context("mntr lacks zk_looking_count")?.to_owned())
 }
 
 /// Returns requests that, depending on the release, would freeze a Java leader or permanently bring down all Java
