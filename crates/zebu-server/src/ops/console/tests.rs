@@ -356,6 +356,11 @@ fn busiest_paths_follow_console_nodes_on_both_ports() {
             assert_eq!(report["notes"].to_string().contains("console.nodes"), !has_paths);
             assert!(report["clients"][0]["writes"].as_f64() > Some(0.0));
         }
+        let sessions = [HERE, ELSEWHERE].map(|address| asked(address, json!({}))["clients"][0]["session"].is_string());
+        assert_eq!(
+            sessions,
+            [true, trial.server.shared.config.four_letter_words.allows("cons")]
+        );
     }
 }
 

@@ -29,7 +29,14 @@ pub(crate) fn answer_activity(shared: &Shared, ids: &[Id], peer: SocketAddr, req
     let ids = if is_forwarded(request) { &[] } else { ids };
     let admitted = gate::admit_to_statistics(&shared.config, is_here, ids);
     let reader = admitted.map(|()| ids).map_err(|closed| closed.to_string());
-    activity(shared, reader, shows_clients(shared, is_here))
+    let mut report = activity(shared, reader, shows_clients(shared, is_here));
+    // Whoever knows the id of a session can take it over, and `stat` does not show it.
+    if !is_here && !shared.config.four_letter_words.allows("cons") {
+        for client in report["clients"].as_array_mut().into_iter().flatten() {
+            client["session"] = Value::Null;
+        }
+    }
+    report
 }
 
 /// Answers the request `connections` on the client port. Its field `sessions` lists ids such as `0x1f`.

@@ -47,7 +47,7 @@ export class Activity {
     }
     this.paths.show([...paths.values()], ({ path }) => [{ key: path, make: () => [link(path)] }]);
     const clients = servers.flatMap(({ id, clients }) => (clients ?? []).map((client) => ({ ...client, id })));
-    this.clients.show(clients, ({ address, session, id }) => [visible(address), visible(session), `${id ?? "this"}`]);
+    this.clients.show(clients, ({ address, session, id }) => [visible(address), visible(session ?? ""), `${id ?? "this"}`]);
   }
 }
 
