@@ -6,10 +6,12 @@
 . "$(dirname "$0")/common.sh"
 
 test -e /run/.containerenv
-trap 'journalctl --no-pager --lines 60 --unit "z*"' EXIT
+trap 'journalctl --no-pager --lines 20 --unit "z*"' EXIT
 
 # The JVM and the libraries are mounted from the host.
 ln -s /usr/lib/jvm/default-java/bin/java /usr/bin/java
+# Without this link, invoke-rc.d sees no init system.
+ln -s /lib/systemd/systemd /sbin/init
 dpkg --install --force-depends "$DIST"/debian/*.deb
 kazoo create /java
 echo 'JAVA_OPTS=-Dzookeeper.4lw.commands.whitelist=cons' >>/etc/default/zookeeper

@@ -7,7 +7,7 @@
 
 test -e /run/.containerenv
 not command -v java cargo
-trap 'journalctl --no-pager --lines 60 --unit "zebu*"' EXIT
+trap 'journalctl --no-pager --lines 20 --unit "zebu*"' EXIT
 config=/etc/zookeeper/conf/zoo.cfg
 
 # What an interrupted installation may leave.
@@ -49,7 +49,7 @@ kazoo get /kept
 
 : data in another directory
 systemctl stop zebu
-data="/srv/it's 100% \"data\""
+data="/srv/it's \"100%\" data"
 mv /var/lib/zookeeper "$data"
 sed -i "s|^dataDir=.*|dataDir=$data|" $config
 systemctl daemon-reload
@@ -76,18 +76,20 @@ kazoo get /kept/moved
 cp $config standalone.cfg
 mkdir /etc/systemd/system/zebu.service.d
 printf '[Service]\nTimeoutStartSec=10\nRestart=no\n' >/etc/systemd/system/zebu.service.d/short.conf
-printf 'server.%s=127.0.0.1:288%s:388%s\n' 1 1 1 2 2 2 3 3 3 >>$config
-mkfifo -m 644 "$data/myid"
+members=/etc/zookeeper/conf/members
+mkfifo -m 644 $members
+echo dynamicConfigFile=$members >>$config
 systemctl daemon-reload
 systemctl restart --no-block zebu
 eventually prints loading property StatusText
 sleep 12
 prints activating property ActiveState
 systemctl stop zebu
-rm -r "$data/myid" /etc/systemd/system/zebu.service.d
+rm -r $members /etc/systemd/system/zebu.service.d
 systemctl daemon-reload
 
 : the first member of an ensemble
+printf 'server.%s=127.0.0.1:288%s:388%s\n' 1 1 1 2 2 2 3 3 3 >$members
 echo 1 >"$data/myid"
 systemctl start zebu
 eventually prints looking property StatusText

@@ -75,6 +75,7 @@ impl Serve {
                 exit(ServerExit::UnexpectedError)
             }
         };
+        systemd.ended();
         log.finish();
         code
     }

@@ -84,9 +84,10 @@ impl<'a> System<'a> {
             command.args(arguments.split(' '));
             command
         };
-        // systemd needs the capability to confine services. The timeout ends a container that an interrupted run left.
+        // systemd needs one capability to confine services, and Debian's init script the other to recognize its server.
+        // The timeout ends a container that an interrupted run left.
         let mut start = podman(
-            "run --detach --name=zebu --systemd=always --cap-add=SYS_ADMIN --network=none --timeout=900 \
+            "run --detach --name=zebu --systemd=always --cap-add=SYS_ADMIN,SYS_PTRACE --network=none --timeout=900 \
              --ulimit=nofile=20000:20000 --ulimit=nproc=4096:4096",
         );
         let tests = context.workspace().root().join("dist/tests");

@@ -90,6 +90,12 @@ impl Systemd {
         send(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
     }
 
+    /// Clears the status, which systemd would otherwise keep showing for a failed service.
+    pub(super) fn ended(&self) {
+        *self.phase.lock() = Phase::Stopping;
+        send(&[NotifyState::Status("")]);
+    }
+
     fn send_if_running(&self, message: &[NotifyState<'_>]) {
         let phase = self.phase.lock();
         if *phase == Phase::Running {
