@@ -21,7 +21,7 @@ use clap::ValueEnum;
 use zebu_testkit::workspace::Workspace;
 
 use crate::context::{Context, Tally};
-use crate::{install, runner};
+use crate::{containers, install, runner};
 
 pub use archive::stage;
 pub use release::{Arch, Binary, VERSION};
@@ -76,6 +76,10 @@ pub enum Kind {
     Rpm,
     /// Python wheels with fixtures for pytest
     Wheel,
+    /// Container images
+    Image,
+    /// The Helm chart
+    Chart,
 }
 
 impl Kind {
@@ -86,6 +90,8 @@ impl Kind {
             Self::Deb => &[("dpkg-deb", "dpkg"), ("gzip", "gzip"), ("readelf", "binutils")],
             Self::Rpm => &[("rpmbuild", "rpm"), ("gzip", "gzip"), ("readelf", "binutils")],
             Self::Wheel => &[("python3", "python3-venv"), ("readelf", "binutils")],
+            Self::Image => containers::IMAGE_PROGRAMS,
+            Self::Chart => &[],
         }
     }
 
@@ -96,6 +102,8 @@ impl Kind {
             Self::Deb => each.try_for_each(|binary| packages::deb(context, binary, 1, out)),
             Self::Rpm => each.try_for_each(|binary| packages::rpm(context, binary, 1, out)),
             Self::Wheel => each.try_for_each(|binary| wheel::pack(context, binary, out)),
+            Self::Image => containers::image(context, binaries, out).map(drop),
+            Self::Chart => containers::chart(context, out).map(drop),
         }
     }
 }
@@ -145,7 +153,10 @@ impl Programs {
 fn dist(context: &Context, kinds: &[Kind], programs: &Programs) -> Result<Tally> {
     install::require(&tools(kinds))?;
     let trees = files::scratch(context)?;
-    let binaries = programs.stage(context, trees.path())?;
+    let binaries = match kinds {
+        [Kind::Chart] => Vec::new(),
+        _ => programs.stage(context, trees.path())?,
+    };
     let out = context.workspace().target().join("dist");
     fs::create_dir_all(&out)?;
     for kind in kinds {
