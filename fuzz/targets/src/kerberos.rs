@@ -8,7 +8,7 @@ use tempfile::TempDir;
 use zebu_sasl::{ClientLogin, JaasFile, ServerLogin, Service};
 
 /// A keytab with a key that is used only for tests.
-const KEYTAB: &[u8] = include_bytes!("../../corpus/kerberos/keytab");
+const KEYTAB: &[u8] = include_bytes!("../testdata/keytab");
 
 /// JAAS configuration with sections for testing tokens, keytabs and ticket caches.
 const JAAS: &str = r#"
