@@ -10,22 +10,27 @@ not command -v java cargo
 trap 'journalctl --no-pager --lines 20 --unit "zebu*"' EXIT
 config=/etc/zookeeper/conf/zoo.cfg
 
-# What an interrupted installation may leave.
-groupadd --system zookeeper
-mkdir -p /var/lib/zookeeper /etc/zookeeper/conf
-echo client >$config.part
-
 if [ "$1" = deb ]; then
   install_from() { dpkg --install "$1"/zebu_*_"$(dpkg --print-architecture)".deb; }
   remove() { dpkg --purge zebu; }
-  install_from "$DIST"
 else
   # rpm knows nothing of the packages of this Debian.
   install_from() { rpm --upgrade --nodeps "$1"/zebu-*."$(uname -m)".rpm; }
   remove() { rpm --erase zebu; }
-  install_from "$DIST"
-  systemctl enable --now zebu
 fi
+
+: the data of a server that is configured elsewhere is not served
+mkdir -p /var/lib/zookeeper/version-2
+install_from "$DIST"
+not systemctl is-active zebu
+not test -e $config
+remove
+
+: installation on what an interrupted one may leave
+rmdir /var/lib/zookeeper/version-2
+echo client >$config.part
+install_from "$DIST"
+[ "$1" = deb ] || systemctl enable --now zebu
 systemctl is-enabled zebu
 zebu health
 kazoo create /kept
