@@ -103,7 +103,8 @@ impl<'r> Run<'r> {
         .add_to(&mut setup, &places, dir)?;
         setup.lines.push("preAllocSize=4096".to_owned());
         if kind == Kind::JavaFolder {
-            // As the manual advises.
+            // As the manual advises. The kept transactions take heap.
+            setup.java.heap_mib = Some(512);
             setup
                 .java
                 .properties
