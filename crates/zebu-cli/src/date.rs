@@ -40,6 +40,10 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     let (civil, zone) = civil(&words, now).ok_or(
         "expected a time such as '2026-01-31 14:05', '2026-01-31 14:05:30 UTC', '2026-01-31T14:05:30+01:00', 'yesterday 14:05' or '10m ago'",
     )?;
+    // A machine without any zone runs on UTC, but a zone that was asked for must not silently become UTC.
+    if zone.is_unknown() && std::env::var_os("TZ").is_some_and(|name| name != "UTC" && name != "Etc/UTC") {
+        return Err("the time zone in TZ is unknown on this machine; add an offset such as +01:00".into());
+    }
     let time = zone.to_ambiguous_timestamp(civil);
     if time.is_ambiguous() {
         return Err("a change of the clocks skips or repeats this time; add an offset such as +01:00".into());

@@ -7,7 +7,7 @@ use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use serde_json::{Value as Json, json};
 use zebu_backup::past::{Loaded, NewDirectory, Restored, raised_epoch};
-use zebu_client::subtree::{Action, Existing, Plan, Subtree, SubtreeError};
+use zebu_client::subtree::{Action, Existing, Plan, Subtree};
 use zebu_client::{Client, Servers};
 use zebu_proto::Epoch;
 
@@ -58,6 +58,9 @@ pub(crate) struct Restore {
     /// Also set the data and ACLs of nodes that exist.
     #[arg(long, conflicts_with = "data_dir")]
     overwrite: bool,
+    /// What to do with the counters of sequential nodes [default: raise, by up to ten million].
+    #[arg(long, value_enum, conflicts_with = "data_dir")]
+    counters: Option<Counters>,
     /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
@@ -69,6 +72,17 @@ pub(crate) struct Restore {
     pub(super) json: bool,
     #[command(flatten)]
     session: SessionOptions,
+}
+
+/// Steps of sequence counters that need no consent, as in the shell's `import`.
+const COUNTER_STEPS_MAX: u64 = 10_000_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Counters {
+    /// Raise them beyond the restored numbers, with one create and one delete for each step.
+    Raise,
+    /// Leave them. New sequential nodes sort before the restored ones, and can collide with them.
+    Leave,
 }
 
 pub(crate) const CODES: [(u8, &str); 3] = [
@@ -176,7 +190,7 @@ impl Restore {
         let client = connector.connect(|_| ()).map_err(failed)?;
         let plan = self.carry_out(&client, subtree);
         client.close();
-        let plan = plan.map_err(failed)?;
+        let plan = plan?;
         report["path"] = json!(path);
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match self.json {
@@ -186,18 +200,27 @@ impl Restore {
         printed(result.and_then(|()| out.flush()))
     }
 
-    fn carry_out(&self, client: &Client, subtree: Subtree) -> Result<Plan, SubtreeError> {
+    fn carry_out(&self, client: &Client, subtree: Subtree) -> Result<Plan, Failure> {
         let existing = if self.overwrite {
             Existing::Overwrite
         } else {
             Existing::Keep
         };
         let bar = progress("comparing", Some(subtree.nodes.len() as u64));
-        let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more))?;
+        let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more)).map_err(failed)?;
         drop(bar);
+        if self.counters == Some(Counters::Leave) {
+            plan.leave_counters();
+        }
         if !self.dry_run {
+            let steps: u64 = plan.counters().map(|(_, steps)| u64::from(steps)).sum();
+            if self.counters.is_none() && steps > COUNTER_STEPS_MAX {
+                return Err(failed(format_args!(
+                    "raising the sequence counters takes {steps} creates and deletes; --dry-run lists them. Nothing was changed. Choose --counters raise or --counters leave"
+                )));
+            }
             let bar = progress("restoring", Some(plan.work()));
-            plan.apply(client, &|more| bar.inc(more))?;
+            plan.apply(client, &|more| bar.inc(more)).map_err(failed)?;
         }
         Ok(plan)
     }
@@ -241,6 +264,10 @@ impl Restore {
 fn with_plan(mut report: Json, plan: &Plan) -> Json {
     let done = plan.summary();
     report["nodes"] = json!({ "created": done.created, "updated": done.updated, "same": done.same, "kept": done.kept, "ephemeral": done.ephemeral });
+    report["counters"] = plan
+        .counters()
+        .map(|(path, steps)| json!({ "path": path, "steps": steps }))
+        .collect();
     let changes = plan.changes().filter(|change| change.action != Action::Same);
     report["changes"] = changes
         .map(|change| json!({ "action": verb(change.action), "path": change.path }))

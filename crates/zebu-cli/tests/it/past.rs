@@ -142,7 +142,16 @@ fn subtree_returns_with_acls_and_counters_and_existing_nodes_need_overwrite() {
     assert!(!nodes.contains_key("/a/q/lock") && !nodes.contains_key("/a/beside"));
 
     scene.run("zebu shell -s $S deleteall /a", 0);
-    scene.run(&restore.replace("/q/", "/q/n-0000000007"), 0);
+    let restore = restore.replace("/q/", "/q/n-0000000007");
+    assert_eq!(
+        scene.json(&format!("{restore} --dry-run"))["counters"][0]["path"],
+        "/a/q"
+    );
+    assert_eq!(
+        scene.json(&format!("{restore} --dry-run --counters leave"))["counters"],
+        json!([])
+    );
+    scene.run(&restore, 0);
     assert!(scene.run("zebu shell -s $S create -s /a/q/n-", 0).trim() > "Created /a/q/n-0000000007");
 }
 
@@ -237,6 +246,11 @@ fn bad_input_is_explained_and_nothing_is_written() {
     let scene = Scene::new("");
     scene.session().create("/a", b"");
     scene.run("mkdir empty && head -c 90 data/version-2/snapshot.0 >half", 0);
+    scene.says(
+        "export TZ=Europe/Nowhere; zebu history --from data --since 14:05 /",
+        2,
+        "TZ is unknown",
+    );
     for (arguments, code, words) in [
         ("data --data-dir data", 1, "is not empty"),
         ("data --data-dir zoo.cfg", 1, "cannot list zoo.cfg"),
