@@ -46,48 +46,48 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    Health(health::Health),
     Serve(serve::Serve),
-    CheckConfig(check_config::CheckConfig),
-    Doctor(doctor::Doctor),
-    Inspect(inspect::Inspect),
-    #[command(subcommand, hide = true)]
-    Pod(pod::Pod),
-    Purge(purge::Purge),
     Shell(shell::Shell),
     Status(status::Status),
-    Word(status::Word),
+    Health(health::Health),
+    Doctor(doctor::Doctor),
+    CheckConfig(check_config::CheckConfig),
     #[command(flatten)]
     Activity(activity::Command),
     #[command(flatten)]
-    Backup(backup::Command),
-    #[command(flatten)]
     Ensemble(ensemble::Command),
     #[command(flatten)]
-    Manual(manual::Command),
+    Backup(backup::Command),
     #[command(flatten)]
     Past(past::Command),
     #[command(flatten)]
     Scripting(scripting::Command),
+    Inspect(inspect::Inspect),
+    Purge(purge::Purge),
+    Word(status::Word),
+    #[command(flatten)]
+    Manual(manual::Command),
+    #[command(subcommand, hide = true)]
+    Pod(pod::Pod),
 }
 
 fn main() -> ExitCode {
     match Cli::parse().command {
-        Command::Health(health) => health.run(),
-        Command::Serve(serve) => serve.run(),
-        Command::CheckConfig(check) => check.run(),
-        Command::Doctor(doctor) => doctor.run(),
-        Command::Inspect(inspect) => inspect.run(),
-        Command::Pod(pod) => pod.run(),
-        Command::Purge(purge) => purge.run(),
-        Command::Shell(shell) => shell.run(),
-        Command::Status(status) => status.run(),
+        Command::Serve(command) => command.run(),
+        Command::Shell(command) => command.run(),
+        Command::Status(command) => command.run(),
+        Command::Health(command) => command.run(),
+        Command::Doctor(command) => command.run(),
+        Command::CheckConfig(command) => command.run(),
         Command::Activity(command) => command.run(),
-        Command::Backup(command) => command.run(),
         Command::Ensemble(command) => command.run(),
-        Command::Manual(command) => command.run(),
+        Command::Backup(command) => command.run(),
         Command::Past(command) => command.run(),
         Command::Scripting(command) => command.run(),
-        Command::Word(word) => word.run(),
+        Command::Inspect(command) => command.run(),
+        Command::Purge(command) => command.run(),
+        Command::Word(command) => command.run(),
+        Command::Manual(command) => command.run(),
+        Command::Pod(command) => command.run(),
     }
 }
