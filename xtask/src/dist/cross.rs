@@ -24,9 +24,9 @@ pub(super) fn build(context: &Context, arch: Arch) -> Result<PathBuf> {
     context.run(
         cargo(context, "rustc", &target, &folder)?
             .arg(format!("--target={target}.2.{GLIBC_MINOR}"))
-            .args(["--release", "--", "-Cstrip=symbols"]),
+            .arg("--profile=dist"),
     )?;
-    Ok(folder.join(target).join("release/zebu"))
+    Ok(folder.join(target).join("dist/zebu"))
 }
 
 /// Runs `cargo check` for macOS.
@@ -53,6 +53,9 @@ fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<C
         context.announce(&format!("{advice}; it is compiled from source"));
         let rust = install::conda(context, &RUST_WITH_SOURCES).context(advice)?;
         command
+            // With rustup's libraries in the path, this compiler would look for the sources in rustup's toolchain.
+            .env_remove("LD_LIBRARY_PATH")
+            .env("CARGO", rust.join("cargo"))
             .env("RUSTC", rust.join("rustc"))
             .env("RUSTC_BOOTSTRAP", "1")
             .arg("-Zbuild-std");
