@@ -115,10 +115,14 @@ pub async fn connect_or(
         }
     };
     let mut found = found.into_iter();
+    let mut is_refused = false;
     loop {
         let is_last = match found.next() {
             Some((place, address)) => {
-                attempts.spawn(attempt(place, address, Duration::ZERO));
+                // A new leader refuses connections until it listens. That is no sign of an outdated address yet.
+                let waits = is_refused && seen.contains(&(place.clone(), address));
+                let pause = if waits { timeouts.again / 2 } else { Duration::ZERO };
+                attempts.spawn(attempt(place, address, pause));
                 false
             }
             None => true,
@@ -129,6 +133,7 @@ pub async fn connect_or(
                 // Schedule a retry for the failed address right away. Do not wait for the attempts on the other
                 // addresses, which may never get a response.
                 Some(Ok((place, address, pause, Err(error)))) if may_pass(&error) && since.elapsed() < timeouts.again => {
+                    is_refused |= error.kind() == io::ErrorKind::ConnectionRefused;
                     attempts.spawn(attempt(place, address, (pause * 2).clamp(AGAIN_AFTER, AGAIN_AFTER_MAX)));
                 }
                 Some(Ok((place, address, _, Err(error)))) => failures.push(format!("{place} ({}): {error}", address.ip())),

@@ -103,6 +103,17 @@ impl Names {
         self.found(places)
     }
 
+    /// Returns the sightings of `places`, except at addresses that DNS gives to another host.
+    pub fn seen(&self, places: &[HostPort]) -> Vec<(HostPort, SocketAddr)> {
+        let mut seen = self.sightings.of(places);
+        let known = self.known.borrow();
+        seen.retain(|(place, address)| {
+            let mut others = known.iter().filter(|(host, _)| **host != place.host);
+            others.all(|(_, name)| name.addresses.iter().all(|other| other.ip() != address.ip()))
+        });
+        seen
+    }
+
     fn found(&self, places: &[HostPort]) -> Vec<Place> {
         let known = self.known.borrow();
         let found = places.iter().map(|place| {
@@ -212,6 +223,15 @@ mod tests {
         let answers = Mutex::new(answers);
         let names = Names::new(move |_| answers.lock().recv().unwrap_or_else(|_| Ok(Vec::new())));
         (answer, Arc::new(names))
+    }
+
+    #[tokio::test]
+    async fn a_sighting_is_not_used_at_the_address_of_another_host() {
+        let (names, places) = (Names::default(), [HostPort::new("zk1", 7)]);
+        names.sightings.record("zk1", [127, 0, 0, 2].into());
+        assert_eq!(names.seen(&places).len(), 1);
+        names.learn("zk2", Ok(vec![address("127.0.0.2:0")]));
+        assert!(names.seen(&places).is_empty());
     }
 
     #[tokio::test]

@@ -68,9 +68,9 @@ impl Sightings {
             return;
         }
         self.seen.send_modify(|seen| {
-            let is_mirror = seen
-                .get(host)
-                .is_some_and(|old| old.is_mirror && old.address == address);
+            let is_mirror = seen.values().any(|old| old.is_mirror && old.address == address);
+            // The member may have inherited the address of another one.
+            seen.retain(|_, old| old.address != address);
             let at_s = now_s();
             seen.insert(
                 host.to_owned(),
@@ -81,6 +81,22 @@ impl Sightings {
                 },
             );
         });
+        self.save();
+    }
+
+    /// Forgets the sighting of `host` unless it has the `address` at which the host was just reached.
+    pub fn reached(self: &Arc<Self>, host: &str, address: IpAddr) {
+        let is_outdated = self.seen.send_if_modified(|seen| {
+            seen.get(host)
+                .is_some_and(|old| old.address != address && !old.is_mirror)
+                && seen.remove(host).is_some()
+        });
+        if is_outdated {
+            self.save();
+        }
+    }
+
+    fn save(self: &Arc<Self>) {
         let Ok(waiting) = self.queue.clone().try_lock_owned() else {
             return;
         };
@@ -174,6 +190,17 @@ mod tests {
         sightings.record("zk1", [127, 0, 0, 5].into());
         assert_eq!(addresses(&sightings), ["127.0.0.5:7"]);
         until("the file is written", || addresses(&start()) == ["127.0.0.5:7"]);
+    }
+
+    #[tokio::test]
+    async fn a_sighting_ends_when_the_address_or_the_member_turns_up_elsewhere() {
+        let (sightings, address) = (Arc::new(Sightings::default()), [127, 0, 0, 4].into());
+        sightings.record("zk1", address);
+        sightings.record("zk2", address);
+        sightings.reached("zk2", address);
+        assert_eq!(addresses(&sightings), ["127.0.0.4:7"]);
+        sightings.reached("zk2", [127, 0, 0, 5].into());
+        assert!(addresses(&sightings).is_empty());
     }
 
     #[tokio::test]

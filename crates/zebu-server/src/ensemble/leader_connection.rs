@@ -388,15 +388,7 @@ async fn connect(
         let found = names.find(&places, LOOK_UP).await;
         let since = *since.get_or_insert_with(Instant::now);
         let is_found = found.iter().any(|(_, addresses)| addresses.is_ok());
-        match dial::connect_or(
-            found,
-            names.sightings.of(&places),
-            prepare.clone(),
-            protection,
-            timeouts,
-        )
-        .await
-        {
+        match dial::connect_or(found, names.seen(&places), prepare.clone(), protection, timeouts).await {
             Ok(dialled) => {
                 let route = routes.iter().find(|route| route.addresses.contains(&dialled.place));
                 let sid = route.map(|route| route.sid);

@@ -289,7 +289,9 @@ impl PeerTask {
             let resolved = found.iter().flat_map(|(_, addresses)| addresses).flatten();
             let known: Vec<_> = resolved.chain(seen.iter().map(|(_, at)| at)).copied().collect();
             tokio::select! {
-                connected = dial::connect_or(found, seen, prepare, &self.port.config.protection, timeouts) => return connected,
+                connected = dial::connect_or(found, names.seen(places), prepare, &self.port.config.protection, timeouts) => {
+                    return connected.inspect(|at: &Dialled| names.sightings.reached(&at.place.host, at.address.ip()));
+                }
                 () = names.sightings.moved(places, &known) => {}
             }
         }
