@@ -10,7 +10,8 @@ ARG ASSEMBLED=assembled
 FROM ${RUST} AS assembled
 WORKDIR /source
 COPY . .
-RUN CARGO_PROFILE_RELEASE_STRIP=symbols cargo build --release --locked --package zebu-cli
+ENV CARGO_PROFILE_RELEASE_STRIP=symbols CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
+RUN cargo build --release --locked --package zebu-cli
 RUN mkdir /release \
  && cp -R bin LICENSE-* /release \
  && cp target/release/zebu /release/bin \

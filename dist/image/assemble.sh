@@ -26,6 +26,8 @@ for file in "${libraries[0]}"/{libc.so.6,libm.so.6,libdl.so.2,libpthread.so.0,li
   "$system"/etc/ssl/certs/ca-certificates.crt "$system"/usr/share/doc/{libc6,libgcc-s1,ca-certificates}/copyright; do
   install -D -m 644 "$file" "$small/${file#"$system"}"
 done
+cp -R "$system/usr/share/zoneinfo" "$small/usr/share"
+rm -rf "$small"/usr/share/zoneinfo/{localtime,posix,right}
 loader=("${libraries[0]}"/ld-linux-*)
 install -D -t "$small/lib" "${loader[0]}"
 ln -s lib "$small/lib64"

@@ -60,6 +60,12 @@ write() {
 
 [ $# -gt 0 ] || set -- zkServer.sh start-foreground
 
+# Tools such as `zebu restore` must find the volume as it is.
+case "${1##*/} ${2:-}" in
+  'zebu serve' | 'zebu check-config' | 'zebu doctor') ;;
+  'zebu '* | 'zkCli.sh '*) exec "$@" ;;
+esac
+
 id=
 if [ -n "${ZOO_MY_ID:-}" ]; then
   [[ "$ZOO_MY_ID" =~ ^[[:space:]]*([0-9]{1,18})[[:space:]]*$ ]] || fail "ZOO_MY_ID is ${ZOO_MY_ID@Q}, but must be a number"

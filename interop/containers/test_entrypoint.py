@@ -63,3 +63,10 @@ def test_refusal_changes_nothing(enter, tmp_path, name, value, message):
 
 def test_own_id_takes_the_place_of_the_default_id(enter):
     assert "myid" not in enter(ZOO_CFG_EXTRA="ownId=7", ZOO_SERVERS="server.7=localhost:2888:3888;2181")
+
+
+def test_tools_leave_a_new_volume_without_an_id(tmp_path):
+    (tmp_path / "zebu").symlink_to(ZEBU)
+    env = {**os.environ, "ZOO_CONF_DIR": str(tmp_path), "ZOO_DATA_DIR": str(tmp_path)}
+    run(ROOT / "dist/image/docker-entrypoint.sh", tmp_path / "zebu", "restore", "--help", env=env)
+    assert not (tmp_path / "myid").exists()
