@@ -95,6 +95,15 @@ def test_reconfig_stays_off_unless_only_the_chart_may_use_it(flag):
     assert "Job-grow" not in objects
 
 
+def test_members_do_not_change_unless_the_job_reaches_the_ensemble(tmp_path):
+    (tmp_path / "zoo.cfg").write_text("server.1=a:1:2\nserver.2=b:1:2\n")
+    job = ZEBU, "pod", "shrink", "--previous=zoo.cfg", "server.1=a:1:2"
+    unusable = "--", "-s", "127.0.0.1:1", "--trust-store=missing"
+    run(*job, "server.2=b:1:2", *unusable, cwd=tmp_path)
+    with pytest.raises(Failed, match="only while the ensemble answers"):
+        run(*job, *unusable, cwd=tmp_path)
+
+
 def test_java_key_stores_get_their_passwords_from_files():
     assert lines(render("tls.quorum.enabled=true,tls.quorum.existingSecret=mine,tls.quorum.passwordsSecretName=words")) >= {
         "ssl.quorum.keyStore.location=/etc/zebu/tls-quorum/zookeeper.keystore.jks",

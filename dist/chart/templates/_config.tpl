@@ -36,7 +36,7 @@
 
 {{/* Not empty if jobs change the members with reconfig, which skipACL would open to every client. */}}
 {{- define "zebu.reconfigures" -}}
-{{- $isOff := regexMatch `skipACL|reconfigEnabled\W+false` (include "zebu.chosenText" .) }}
+{{- $isOff := regexMatch `skipACL|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom|reconfigEnabled\W+false` (include "zebu.chosenText" .) }}
 {{- if and (include "zebu.hasSuperuser" .) (not $isOff) (not .Values.zooServers) }}true{{ end }}
 {{- end }}
 

@@ -134,9 +134,9 @@ tls-{{ $side }}-passwords: {{ include "zebu.secretName" (list $root $tls.passwor
 {{ include "zebu.render" (list . .Values.extraVolumes) }}
 {{- end }}
 
-{{/* Pods restart when this changes. Servers learn of other members through reconfig, if it is on. */}}
+{{/* Pods restart when this changes. Servers learn of other members through reconfig, if it is on. No passwords: a hash would let them be guessed. */}}
 {{- define "zebu.podAnnotations" -}}
-{{- $read := list (include "zebu.settings" .) .Values.auth.client .Values.auth.quorum (include "zebu.reconfigures" . | default (include "zebu.members" .)) }}
+{{- $read := list (include "zebu.settings" .) (include "zebu.reconfigures" . | default (include "zebu.members" .)) }}
 {{- include "zebu.merge" (list . .Values.podAnnotations (dict "checksum/configuration" (toJson $read | sha256sum))) }}
 {{- end }}
 

@@ -15,7 +15,10 @@ spec:
       labels: {{ include "zebu.labels" (list $ "backup" $.Values.podLabels) }}
       annotations: {{ include "zebu.merge" (list $ (include "zebu.podAnnotations" $) (dict "checksum/members" (include "zebu.members" $ | sha256sum))) }}
     spec:
-      {{- include "zebu.pod" $ | nindent 6 }}
+      {{- /* The policy Always would open the saved files to the group at each start. */}}
+      {{- $pod := include "zebu.pod" $ | fromYaml }}
+      {{- $_ := set $pod.securityContext "fsGroupChangePolicy" "OnRootMismatch" }}
+      {{- toYaml $pod | nindent 6 }}
       serviceAccountName: {{ include "zebu.serviceAccount" $ }}
       initContainers:
         {{- include "zebu.prepare" $ | nindent 8 }}

@@ -28,7 +28,7 @@
 {{- if include "zebu.reconfigures" . }}
   {{- $_ := set $secrets "superuser" (include "zebu.secretName" (list . ($values.auth.superuser).existingSecret "superuser")) }}
   {{- $arguments := append (include "zebu.members" . | splitList "\n") "--auth-file=/etc/zebu/superuser/superuser" }}
-  {{- $_ = set $jobs "shrink" (dict "hook" "pre-upgrade,pre-rollback" "arguments" $arguments) }}
+  {{- $_ = set $jobs "shrink" (dict "hook" "pre-upgrade,pre-rollback" "arguments" (append $arguments "--previous=/etc/zebu/chart/zoo.cfg")) }}
   {{- $_ = set $jobs "grow" (dict "hook" "post-upgrade,post-rollback" "arguments" $arguments) }}
 {{- end }}
 {{- if $values.auth.client.enabled }}
@@ -56,10 +56,12 @@ spec:
           args: {{- concat (list "pod" $step) $job.arguments (list "--" "-s" (join "," $servers)) $options | toYaml | nindent 12 }}
           resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
           volumeMounts:
+            - {name: chart, mountPath: /etc/zebu/chart}
             {{- range $folder, $_ := $secrets }}
             - {name: {{ $folder }}, mountPath: /etc/zebu/{{ $folder }}}
             {{- end }}
       volumes:
+        - {name: chart, configMap: {name: {{ $name }}-config, optional: true}}
         {{- /* Before an upgrade, the secrets that it brings do not exist yet. */}}
         {{- range $folder, $secret := $secrets }}
         - {name: {{ $folder }}, secret: {secretName: {{ $secret }}, optional: {{ eq $step "shrink" }}}}

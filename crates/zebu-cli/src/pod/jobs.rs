@@ -30,6 +30,9 @@ pub(crate) struct Job {
     /// File with the superuser's login.
     #[arg(long, value_name = "FILE")]
     auth_file: Option<PathBuf>,
+    /// zoo.cfg of the release before the upgrade.
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
     /// -s SERVERS, and options for TLS and SASL.
     #[arg(last = true)]
     connection: Vec<String>,
@@ -58,9 +61,22 @@ impl Job {
                 Change::Remove(id) => self.member("remove", &id.to_string()),
                 Change::None | Change::Add(_) => Ok(()),
             },
+            Err(error) if self.changes_members()? => {
+                Err(format!("replicaCount can change only while the ensemble answers: {error}").into())
+            }
             // The upgrade may be the repair.
             Err(error) => Ok(writeln!(io::stderr(), "the members were not checked: {error}")?),
         }
+    }
+
+    /// A release of another chart has no previous file.
+    fn changes_members(&self) -> Result<bool> {
+        let Some(path) = self.previous.as_ref().filter(|path| path.exists()) else {
+            return Ok(false);
+        };
+        let previous = std::fs::read_to_string(path)?;
+        let wanted = self.wanted.iter().filter_map(|line| id_of(line));
+        Ok(!previous.lines().filter_map(id_of).eq(wanted))
     }
 
     pub(super) fn grow(&self) -> Result<()> {
