@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use zebu_node::{ClientRequests, Host, Shortage};
-use zebu_proto::Millis;
+use zebu_proto::{Epoch, Millis};
 
 use crate::fault::Fault;
 use crate::member::Member;
@@ -17,6 +17,12 @@ const WITHHELD_BYTES_MAX: usize = 64 << 20;
 pub(crate) struct Holding {
     /// When the held clients are disconnected. `None` if no clients are held.
     pub(crate) until: Option<Millis>,
+    /// The epoch in which this server last served.
+    epoch: Option<Epoch>,
+    /// Whether the sessions belong to the link that has ended, as on Java leaders and on followers that serve observers.
+    owned_by_link: bool,
+    /// Until when other servers may hold their clients, whom they would lose if they were sent the whole tree.
+    others_until: Option<Millis>,
     /// The requests that wait, in order; `None` while requests are carried out. They count as in flight, so the host's
     /// limits bound them.
     pub(crate) parked: Option<Vec<ClientRequests>>,
@@ -63,6 +69,10 @@ impl<O: Outside> Member<O> {
         } else {
             hold_ms
         }));
+        self.holding.others_until = self.holding.until;
+        self.peer.keep_history(true);
+        let has_master = ended == MemberRole::Observer && self.config.observer_master_port.is_some();
+        self.holding.owned_by_link = has_master || !self.room_reports.has_zebu_leader();
         let bytes_max = WITHHELD_BYTES_MAX.min(self.config.unlogged_bytes_max);
         let abandoned = out.host().read(|_, outputs| self.node.hold_clients(bytes_max, outputs));
         out.host().abandoned(abandoned);
@@ -73,6 +83,14 @@ impl<O: Outside> Member<O> {
 
     /// Disconnects the held clients if their time is over, or if waiting cannot help them.
     pub(crate) fn watch_hold(&mut self, out: &mut O) {
+        if self
+            .holding
+            .others_until
+            .take_if(|until| *until <= out.host().mono())
+            .is_some()
+        {
+            self.peer.keep_history(false);
+        }
         let Some(until) = self.holding.until else { return };
         let is_full = out.host().room().disk == Shortage::Exhausted;
         if out.host().mono() >= until || is_full || !self.node.may_resume_clients() {
@@ -84,6 +102,13 @@ impl<O: Outside> Member<O> {
     /// show changes that are taken back.
     pub(crate) fn end_hold_for_new_tree(&mut self, out: &mut O) {
         if !self.has(Fault::HoldsAcrossTrees) {
+            self.end_hold(out);
+        }
+    }
+
+    /// Disconnects the held clients if this server returns to an epoch in which their writes would now be refused.
+    pub(crate) fn end_hold_if_disowned(&mut self, out: &mut O, epoch: Epoch) {
+        if self.holding.epoch.replace(epoch) == Some(epoch) && self.holding.owned_by_link {
             self.end_hold(out);
         }
     }

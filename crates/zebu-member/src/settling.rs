@@ -3,7 +3,7 @@
 
 use zebu_node::{Close, Host, Node, NodeRole, Now, Outputs as _, Replica, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
-use zebu_zab::RecentHistory;
+use zebu_zab::{HANDED_OVER, RecentHistory};
 
 use crate::fault::Fault;
 use crate::member::{Conn, Duty, Member};
@@ -46,9 +46,9 @@ impl<O: Outside> Member<O> {
             out.flush_links();
         }
         out.end_links();
-        // An observer waits for a random delay before looking for a leader. Source:
+        // An observer waits for a random delay before looking for a leader, unless one is named. Source:
         // `Observer.waitForObserverElectionDelay`.
-        let not_before = self.peer.is_observer().then(|| {
+        let not_before = (self.peer.is_observer() && why != HANDED_OVER).then(|| {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
             out.host().mono().plus(delay_ms)
         });
@@ -140,6 +140,7 @@ impl<O: Outside> Member<O> {
 
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
+        self.end_hold_if_disowned(out, epoch);
         if role == MemberRole::Leader {
             let membership = self.membership();
             self.serve(out, role, |node, replica, now| {
@@ -197,7 +198,7 @@ impl<O: Outside> Member<O> {
         let node = &mut self.node;
         for (conn, request) in self.early_clients.take() {
             out.host().read(|replica, outputs| {
-                if replica.is_serving() {
+                if replica.is_serving() && self.holding.parked.is_none() {
                     node.connect(replica, &conn, &request, now, outputs);
                 } else {
                     outputs.close(&conn, Close::Now);

@@ -53,6 +53,8 @@ pub struct RecentHistory {
     /// Transactions after this zxid are kept for a learner that is catching up, even if there are more than
     /// `count_max`.
     needed_after: Option<Zxid>,
+    /// Whether only `bytes_max` applies. See [`crate::Peer::keep_history`].
+    pub(crate) keeps_all: bool,
     #[cfg(feature = "faults")]
     truncates_anywhere: bool,
 }
@@ -72,6 +74,7 @@ impl RecentHistory {
             bytes_max: BYTES_MAX,
             count_max,
             needed_after: None,
+            keeps_all: false,
             #[cfg(feature = "faults")]
             truncates_anywhere: false,
         }
@@ -133,7 +136,7 @@ impl RecentHistory {
         self.entries.push_back(proposal);
         let mut forgotten = 0;
         while let Some(Proposal { zxid, txn }) = self.entries.front() {
-            let is_needed = self.needed_after.is_some_and(|after| *zxid > after);
+            let is_needed = self.keeps_all || self.needed_after.is_some_and(|after| *zxid > after);
             let is_surplus = self.entries.len() > self.count_max && !is_needed && forgotten < FORGOTTEN_AT_ONCE;
             if self.bytes <= self.bytes_max && !is_surplus {
                 break;

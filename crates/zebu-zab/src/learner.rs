@@ -109,7 +109,7 @@ pub struct Learner {
     epoch: Epoch,
     stage: Stage,
     received_at: Millis,
-    history: RecentHistory,
+    pub(crate) history: RecentHistory,
     /// Whether the tree came from the leader and is not on disk yet.
     is_snapshot_pending: bool,
     /// Whether to report an empty history, so that the leader sends the whole tree. Set if this server's data cannot be

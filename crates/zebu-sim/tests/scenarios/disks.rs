@@ -181,7 +181,11 @@ fn a_leader_on_a_nearly_full_disk_makes_way_once_a_quorum_has_room() {
             assert_eq!(ensemble.leader()?, leader);
             ensemble.run_for(5000)?;
             assert_ne!(ensemble.leader()?, leader);
-            ensemble.until_connected(client)?;
+            assert_eq!(
+                (ensemble.attempts(client), ensemble.answers(client)),
+                (1, vec![0]),
+                "the connection stays, and has sent a ping"
+            );
             ensemble.ask(client, &[Op::Create("/a", CreateMode::Persistent)]);
             ensemble.run_for(200)?;
             assert_eq!(ensemble.answers(client), [0]);

@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, Ensemble, Fault, Plan, Violation};
 
-use crate::{holds, orders, plan, with_seeds, write};
+use crate::{holds, orders, plan, plan_without_hold, with_seeds, write};
 
 #[test]
 fn ensemble_cold_starts_in_any_order() {
@@ -138,7 +138,7 @@ fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
         takes_snapshot: false,
     };
     holds(
-        plan(3),
+        plan_without_hold(3),
         |seed, plan| logs_alone(&alone, seed, plan, true),
         &[Bug::FirstRecordSurvivesTruncation],
     );

@@ -24,8 +24,10 @@ fn loses_nothing(
         if round == 5 {
             change(ensemble)?;
         }
+        // Constant syncs would make the leader wait even for a learner that does not pause.
+        let second = if round % 20 < 6 { Op::Sync } else { Op::Get("/") };
         for client in &clients {
-            ensemble.ask(*client, &[Op::Set("/"), Op::Sync, Op::Set("/"), Op::Get("/")]);
+            ensemble.ask(*client, &[Op::Set("/"), second, Op::Set("/"), Op::Get("/")]);
         }
         ensemble.run_for(10)?;
     }
@@ -187,4 +189,32 @@ fn a_session_that_expires_during_the_hold_loses_its_connection() {
         scenario,
         &[Bug::EndedSessionHeld],
     );
+}
+
+#[test]
+fn clients_can_write_after_their_server_has_returned_to_the_same_leader() {
+    with_seeds(|seed| {
+        let plan = Plan {
+            observers: 1,
+            has_observer_masters: true,
+            hold_clients_ms: 10_000,
+            ..plan(3)
+        };
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let follower = (ensemble.leader()? + 1) % 3;
+        for (index, is_kept) in [(3, false), (follower, true)] {
+            let client = connected(&mut ensemble, index)?;
+            ensemble.isolate(index);
+            ensemble.run_for(2500)?;
+            ensemble.unblock();
+            ensemble.run_for(5000)?;
+            ensemble.ask(client, &[Op::Set("/")]);
+            ensemble.run_for(500)?;
+            assert_eq!(
+                (ensemble.attempts(client) == 1, ensemble.answers(client)),
+                (is_kept, vec![0])
+            );
+        }
+        ensemble.recover().map(drop)
+    });
 }

@@ -49,6 +49,14 @@ fn plan(voters: usize) -> Plan {
     }
 }
 
+/// Like [`plan`], but an election closes all connections, and clients return without a transaction.
+fn plan_without_hold(voters: usize) -> Plan {
+    Plan {
+        hold_clients_ms: 0,
+        ..plan(voters)
+    }
+}
+
 fn write(ensemble: &mut Ensemble, index: usize, count: usize) -> Result<(), Violation> {
     for _ in 0..count {
         ensemble.write(index)?;

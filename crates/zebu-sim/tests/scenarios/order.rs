@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan};
 
-use crate::{holds, plan, write};
+use crate::{holds, plan, plan_without_hold, write};
 
 /// Writes must still be committed while the leader's disk is stalled, because the followers alone form a quorum.
 #[test]
@@ -43,7 +43,7 @@ fn a_stopping_leader_sends_its_last_commits() {
         }
         Ok(())
     };
-    holds(plan(3), scenario, &[Bug::LinksEndedUnflushed]);
+    holds(plan_without_hold(3), scenario, &[Bug::LinksEndedUnflushed]);
 }
 
 /// A learner takes longer than `initLimit` to receive a large tree. The leader waits, and the learner eventually joins.

@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan, Violation};
 
-use crate::{holds, plan, write};
+use crate::{holds, plan, plan_without_hold, write};
 
 /// Returns five node paths for the test to write to. The paths are different in each round.
 fn all_kinds(round: usize) -> [String; 5] {
@@ -88,7 +88,7 @@ fn a_diff_never_spans_a_gap_in_the_log() {
         ensemble.run_for(2000)?;
         ensemble.recover().map(|_| ())
     };
-    holds(plan(5), scenario, &[Bug::HoleInLogOnDisk]);
+    holds(plan_without_hold(5), scenario, &[Bug::HoleInLogOnDisk]);
 }
 
 /// A follower rejoins while the leader is continuously proposing and committing transactions. The follower receives

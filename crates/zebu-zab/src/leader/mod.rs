@@ -212,7 +212,7 @@ pub struct Leader {
     own: OwnHistory,
     /// This leader's epoch. It may still increase during the discovery phase.
     epoch: Epoch,
-    history: RecentHistory,
+    pub(crate) history: RecentHistory,
     learners: BTreeMap<LearnerId, Learner>,
     outstanding: VecDeque<Proposal>,
     last_proposed: Zxid,

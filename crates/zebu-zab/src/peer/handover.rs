@@ -15,6 +15,18 @@ impl Peer {
         self.lead(out, Leader::hurry_handover);
     }
 
+    /// Sets whether more than `commitLogCount` transactions stay in memory, within the limit on their size. A learner
+    /// that joins a busy new leader a moment late then receives them, and not the whole tree.
+    pub const fn keep_history(&mut self, keeps_all: bool) {
+        match &mut self.role {
+            Role::Settling(None) => {}
+            Role::Settling(Some(history))
+            | Role::Looking(history)
+            | Role::Leading(Leader { history, .. })
+            | Role::Learning(Learner { history, .. }, _) => history.keeps_all = keeps_all,
+        }
+    }
+
     /// The followers that had logged every proposal when this server last stopped leading.
     #[must_use]
     pub fn heirs(&self) -> &[Sid] {

@@ -88,7 +88,7 @@ impl Members {
         };
         for number in members.all() {
             let mut text = format!(
-                "tickTime=100\nreconfigEnabled=true\ninitLimit=100\nsyncLimit=50\ndataDir={}\n",
+                "tickTime=100\nreconfigEnabled=true\ninitLimit=100\nsyncLimit=50\nsilenceLimitMs=5000\ndataDir={}\n",
                 members.path(number).display()
             );
             for other in members.all().filter(|other| *other <= first || *other == number) {
@@ -172,6 +172,7 @@ impl Members {
         // Set `initLimit` to ten seconds and `syncLimit` to five seconds, because a busy machine may be slow.
         config.ensemble.init_limit_ticks = NonZeroU32::new(100);
         config.ensemble.sync_limit_ticks = NonZeroU32::new(50);
+        config.silence_limit_ms = Some(5000);
         (self.configure)(&mut config);
         member.server = Some(Server::start(config)?);
         Ok(())

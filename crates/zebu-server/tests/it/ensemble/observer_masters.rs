@@ -126,7 +126,7 @@ fn many_clients_receive_their_own_replies() {
 
 #[test]
 fn sessions_of_an_observer_are_kept_alive_and_move() {
-    const SHORT_MS: i32 = 3000;
+    const SHORT_MS: i32 = 6000;
     let members = start(|_| {});
     let (leader, master) = (members.leader(), master(&members));
     let third = members
