@@ -199,10 +199,7 @@ fn compete(connector: &Connector, path: &str, news: &SyncSender<News>) -> Result
     };
     loop {
         let expiry = lock.safe_until();
-        report(News::Held(
-            token,
-            Deadlines::before(expiry, lock.client().session_timeout()),
-        ))?;
+        report(News::Held(token, Deadlines::before(expiry, lock.timeout())))?;
         while lock.safe_until() == expiry {
             lock.pause();
             lock.renew()?;

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 pub(super) struct Lease {
-    /// The session timeout.
+    /// The shortest session timeout that any server has granted.
     timeout: Duration,
     /// The leader's timer started no earlier than this.
     renewed: Instant,
@@ -33,6 +33,18 @@ impl Lease {
     /// Returns the earliest moment at which the session can expire.
     pub(super) fn end(&self) -> Instant {
         self.renewed + self.timeout
+    }
+
+    /// Records the timeout that the present server has granted. Returns whether that shortens the lease.
+    pub(super) fn granted(&mut self, timeout: Duration) -> bool {
+        let is_shorter = timeout < self.timeout;
+        self.timeout = self.timeout.min(timeout);
+        is_shorter
+    }
+
+    /// Returns the timeout on which the lease rests.
+    pub(super) const fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     /// Records a request that the server has answered by itself.
@@ -76,5 +88,7 @@ mod tests {
         assert_eq!(lease.end(), at(41));
         lease.committed(at(39), at(39));
         assert_eq!(lease.end(), at(57));
+        assert!(lease.granted(Duration::from_secs(10)) && !lease.granted(Duration::from_secs(40)));
+        assert_eq!(lease.end(), at(27));
     }
 }

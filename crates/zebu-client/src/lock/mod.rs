@@ -9,7 +9,7 @@ mod lease;
 
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use zebu_proto::client::{MultiOp, MultiRequest, Request};
@@ -99,10 +99,15 @@ impl Lock {
         self.lease.end()
     }
 
+    /// Returns the shortest session timeout that any server has granted.
+    pub const fn timeout(&self) -> Duration {
+        self.lease.timeout()
+    }
+
     /// Waits until the next call of [`Lock::contend`] or [`Lock::renew`] is due.
     pub fn pause(&self) {
         // An event and the timeout both end the pause.
-        let _ = self.events.recv_timeout(self.client.session_timeout() / RENEWALS);
+        let _ = self.events.recv_timeout(self.timeout() / RENEWALS);
     }
 
     /// Joins the queue if necessary, and returns the place in it. A new holder is safe for half a session timeout.
@@ -150,7 +155,7 @@ impl Lock {
         }
         let stat = self.client.exists(&node, true)?.ok_or(LockError::Deleted)?;
         self.renew()?;
-        let is_safe = self.safe_until() > Instant::now() + self.client.session_timeout() / 2;
+        let is_safe = self.safe_until() > Instant::now() + self.timeout() / 2;
         Ok(if is_safe { Turn::Held(stat.czxid) } else { Turn::Unknown })
     }
 
@@ -205,6 +210,10 @@ impl Lock {
             version: -1,
         };
         let connected = self.client.wait_connected().map_err(|error| (None, error));
+        if self.lease.granted(self.client.session_timeout()) {
+            // The caller must learn of the earlier end before anything blocks.
+            return Ok(());
+        }
         let sent = Instant::now();
         let mut outcome = connected.and_then(|()| self.commit(vec![check()]));
         if let Err((_, ClientError::Refused(ErrorCode::NotReadOnly))) = outcome {
@@ -229,7 +238,7 @@ impl Lock {
     }
 
     fn commit(&self, ops: Vec<MultiOp<'_>>) -> Result<(), TxnFailure> {
-        let patience = self.client.session_timeout() / 4;
+        let patience = self.timeout() / 4;
         txn_outcome(
             self.client
                 .write_within(&Request::Multi(MultiRequest { ops }), patience),
