@@ -139,7 +139,7 @@ impl TransferError {
             Self::Subtree(SubtreeError::Masked(_)) => {
                 "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
             }
-            Self::Subtree(SubtreeError::PartlyWritten(_) | SubtreeError::PartlyMoved(_)) => {
+            Self::Subtree(SubtreeError::PartlyWritten(..) | SubtreeError::PartlyMoved(_)) => {
                 "the same command with -overwrite does the rest"
             }
             Self::Subtree(SubtreeError::Changed(_)) => "stop the clients that write there, and try again",

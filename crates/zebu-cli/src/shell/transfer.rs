@@ -116,6 +116,10 @@ impl Job<'_> {
     }
 
     fn write(&self, nodes: Vec<Node>) -> Result<Summary, ShellError> {
+        // A plan would skip these, but here they are the user's nodes under a new path.
+        if let Some(node) = nodes.iter().find(|node| subtree::is_reserved(&node.path)) {
+            return Err(SubtreeError::Reserved(node.path.clone()).into());
+        }
         let bar = progress("comparing", Some(nodes.len() as u64));
         let mut plan = Plan::new(self.client, Subtree::new(nodes), self.existing(), &|count| {
             bar.inc(count)

@@ -2,8 +2,6 @@
 //!
 //! A node whose ACL may not let the writer create its children gets one more entry, the *loan*, until all is written.
 
-use std::net::Ipv4Addr;
-
 use zebu_proto::{Acl, Perms};
 
 use crate::{Client, ClientError};
@@ -18,11 +16,10 @@ pub(super) fn loan(client: &Client) -> Result<Acl, ClientError> {
         Err(ClientError::Refused(_)) => Vec::new(),
         result => result?,
     };
-    Ok(match identities.first() {
-        _ if identities.iter().any(|(scheme, _)| scheme != "ip") => Acl::new(LENT, "auth", ""),
-        // Most Java releases accept only IPv4 in ACLs.
-        Some((_, address)) if address.parse::<Ipv4Addr>().is_ok() => Acl::new(LENT, "ip", address),
-        _ => Acl::new(LENT, "world", "anyone"),
+    // A server that does not accept the entry refuses the node. A loan to `world` would let anybody take the node over.
+    Ok(match identities.as_slice() {
+        [(scheme, address)] if scheme == "ip" => Acl::new(LENT, "ip", address),
+        _ => Acl::new(LENT, "auth", ""),
     })
 }
 

@@ -44,7 +44,7 @@ impl Item {
         matches!(self.action, Action::Create | Action::Update { data: true, .. })
     }
 
-    const fn changes_acl(&self) -> bool {
+    pub(super) const fn changes_acl(&self) -> bool {
         matches!(self.action, Action::Update { acl: true, .. })
     }
 
@@ -82,7 +82,7 @@ impl Plan {
             .and_then(|()| self.end_loans(client));
         match written {
             Ok(()) => Ok(self.summary()),
-            Err(error) if has_written => Err(SubtreeError::PartlyWritten(Box::new(error))),
+            Err(error) if has_written => Err(SubtreeError::PartlyWritten(Box::new(error), self.loan.clone())),
             Err(error) => Err(error),
         }
     }

@@ -116,18 +116,30 @@ pub enum SubtreeError {
     /// Another client has interfered with a move.
     #[error("another client has changed {0}, so it was not moved")]
     Changed(String),
-    /// Writing has failed after some changes.
-    #[error("{0}; the subtree is partly written, and its ACLs may still give this client extra permissions")]
-    PartlyWritten(Box<Self>),
+    /// Writing has failed after some changes. Protected nodes keep this ACL entry, without which the client could
+    /// neither finish nor delete them.
+    #[error("{0}; the subtree is partly written{loan}", loan = open_loan(.1.as_ref()))]
+    PartlyWritten(Box<Self>, Option<Acl>),
     /// A move has failed after the copy.
     #[error("{0}; all nodes were copied as they were before, and the source still has those that were not moved")]
     PartlyMoved(Box<Self>),
 }
 
+fn open_loan(loan: Option<&Acl>) -> String {
+    let whom = match loan.map(|loan| &loan.id) {
+        None => return String::new(),
+        Some(id) if id.scheme == "ip" => format!("every client at {}", id.id),
+        Some(_) => "the logins of this client".to_owned(),
+    };
+    format!(", and until it is finished, protected nodes in it also grant cdwa to {whom}")
+}
+
 fn advice(error: &ClientError) -> &'static str {
     match error {
         ClientError::Refused(ErrorCode::NoAuth) => " (the ACL of the node or its parent does not allow it)",
-        ClientError::Refused(ErrorCode::InvalidAcl) => " (the server does not know a scheme or an id of the ACL)",
+        ClientError::Refused(ErrorCode::InvalidAcl) => {
+            " (the server does not know a scheme or an id of the ACL; on older servers, protected nodes may need a login)"
+        }
         ClientError::Refused(ErrorCode::Unimplemented) => " (TTL nodes need extendedTypesEnabled=true)",
         ClientError::Refused(ErrorCode::NotReadOnly) => " (the server lacks a quorum, disk space or memory)",
         ClientError::ConnectionLost(_) => " (the node may be larger than the server's jute.maxbuffer)",
@@ -194,6 +206,7 @@ pub(crate) fn ancestors(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').skip(1).map(|(end, _)| &path[..end])
 }
 
-fn is_reserved(path: &str) -> bool {
+/// Returns whether a path is `/zookeeper` or below it.
+pub fn is_reserved(path: &str) -> bool {
     relative(path, RESERVED).is_some()
 }

@@ -10,6 +10,7 @@ use std::iter;
 use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
 use zebu_proto::{AclList, ErrorCode, Owner, Stat, path};
 
+use super::plan::Item;
 use super::{Action, Existing, Plan, Subtree, SubtreeError, Summary, is_reserved, read, relative, txn};
 use crate::client::bulk::txn_outcome;
 use crate::{Client, ClientError, child_path};
@@ -69,17 +70,13 @@ pub fn relocate<E: From<SubtreeError>>(
         review(&mut plan)?;
         check_complete(&plan)?;
         let room = ATOMIC_BYTES_MAX.checked_sub(originals.iter().map(Original::bytes).sum());
-        if !room.is_some_and(|room| plan.fits(room)) {
+        // A transaction cannot set the ACL of an existing node.
+        if !room.is_some_and(|room| plan.fits(room)) || plan.items.iter().any(Item::changes_acl) {
             return Ok(move_in_parts(client, &mut plan, &originals, progress)?);
         }
         plan.set_working_acls(client, 0..plan.items.len())?;
         let moved = replace(client, &originals, &plan.all_ops().collect::<Vec<_>>());
-        if moved.is_err() {
-            // Nodes that were not created have no loan to end, and may belong to another client by now.
-            plan.items.retain(|item| item.action != Action::Create);
-        }
-        let ended = plan.end_loans(client);
-        match moved.and(ended) {
+        match moved.and_then(|()| plan.end_loans(client)) {
             Err(SubtreeError::Changed(_)) if attempts < ATTEMPTS_MAX => {}
             result => return Ok(result.map(|()| plan.summary())?),
         }

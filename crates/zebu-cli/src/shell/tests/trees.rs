@@ -108,6 +108,8 @@ fn existing_nodes_change_only_with_overwrite_and_ephemeral_ones_never() {
     shell.refuses("mv /app /app/a/in", "overlap");
     shell.refuses("cp /app /app/in", "overlap");
     shell.refuses("cp /app /zookeeper/app", "belongs to the servers");
+    shell.ok("create /app/zookeeper");
+    shell.refuses("cp -keep /app /", "/zookeeper belongs to the servers");
     shell.refuses("mv /zookeeper/quota /moved", "belongs to the servers");
     assert_eq!(shell.ok("ls /"), "[app, new, zookeeper]\n");
 }
