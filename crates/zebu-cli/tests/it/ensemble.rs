@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use zebu_testkit::client::{Mode, Op, Session};
+use zebu_testkit::client::{Acl, Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
@@ -214,9 +214,21 @@ fn changes_need_permission() {
 
     let mut client = Session::new(servers.at(1), 40_000);
     client.must(&Op::auth("digest", SUPER)).unwrap();
-    let acl = [zebu_testkit::client::Acl::new(3, "ip", "127.0.0.1")];
+    let acl = [Acl::new(3, "ip", "127.0.0.1")];
     client.must(&Op::set_acl("/zookeeper/config", acl)).unwrap();
     assert_eq!(zebu("", &format!("drain --undo -s {}", servers.at(1))).0, 0);
+}
+
+#[test]
+fn permission_of_an_address_does_not_replace_an_enforced_login() {
+    let servers = Servers::start("enforce.auth.enabled=true\nenforce.auth.schemes=digest");
+    let mut client = Session::new(servers.at(1), 40_000);
+    client.must(&Op::auth("digest", SUPER)).unwrap();
+    client
+        .must(&Op::set_acl("/", [Acl::new(31, "ip", "127.0.0.1")]))
+        .unwrap();
+    servers.refused("", 1, "drain --force", "not authorized");
+    assert_eq!(zebu("any:body", &format!("drain --force -s {}", servers.at(1))).0, 0);
 }
 
 #[test]

@@ -26,6 +26,7 @@ use super::maintenance::{self, Arguments, Maintenance, REQUEST_BYTES_MAX, Refusa
 use crate::connection::conn::ConnHandle;
 use crate::ops::console::traffic;
 use crate::ops::words;
+use crate::state::gate;
 use crate::state::shared::Shared;
 
 /// The first bytes of a control request.
@@ -116,6 +117,8 @@ fn state(shared: &Shared, ids: &[Id]) -> Json {
     Json::Object(fields)
 }
 
+/// A client port that enforces a login does so here too, except for the superuser: a control request cannot use SASL.
 fn may_maintain(shared: &Shared, ids: &[Id]) -> bool {
-    credentials::may_administer(shared, ids) || credentials::may_reconfigure(shared, ids)
+    let is_admitted = ids.iter().any(|id| id.scheme == access::SUPER) || !gate::lacks_required_id(&shared.config, ids);
+    is_admitted && (credentials::may_administer(shared, ids) || credentials::may_reconfigure(shared, ids))
 }

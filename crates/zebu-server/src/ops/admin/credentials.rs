@@ -93,16 +93,13 @@ pub(super) fn may_administer(shared: &Shared, ids: &[Id]) -> bool {
     has_own_right(root.acl(), ids, replica.tree().settings())
 }
 
-/// Returns whether a client with these identities could change the list of servers, and so remove any server.
+/// Returns whether an admitted client with these identities could change the list of servers, and so remove any server.
 pub(super) fn may_reconfigure(shared: &Shared, ids: &[Id]) -> bool {
-    if !shared.config.ensemble.reconfig_enabled || gate::lacks_required_id(&shared.config, ids) {
+    if !shared.config.ensemble.reconfig_enabled || !shared.config.is_distributed() {
         return false;
     }
     let replica = shared.replica.read();
-    let list = replica
-        .tree()
-        .node(zebu_tree::CONFIG)
-        .filter(|_| shared.config.is_distributed());
+    let list = replica.tree().node(zebu_tree::CONFIG);
     list.is_some_and(|list| access::permits(list.acl(), Perms::WRITE, ids, replica.tree().settings()))
 }
 
