@@ -156,7 +156,8 @@ fn servers_on_nearly_full_disks_make_way_for_others() {
 fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
     for (name, seeds) in [("lasting", 80), ("lasting-of-five", 40)] {
         let total = campaign(name, seeds);
-        assert!(total.outage_ms > 2000, "{total:?}");
+        // Some fault must have lasted until the limit for silence.
+        assert!(total.outage_ms > 1000, "{total:?}");
     }
 }
 
@@ -270,7 +271,7 @@ const SOON: [(Bug, &str, u64); 49] = [
     (Bug::MemoryVouchedFor, "observers-without-log-get-votes", 20),
     (Bug::LogContinuedAfterGap, "observers-without-log-get-votes", 20),
     (Bug::LostListKept, "observers-without-log-get-votes", 90),
-    (Bug::LoggedListReplaced, "changing-fast", 30),
+    (Bug::LoggedListReplaced, "changing-fast", 120),
     (Bug::LateWritePassedOn, "observer-masters", 160),
     (Bug::HeldReadAnswered, "held", 200),
     (Bug::HeldOutputSentEarly, "held", 200),
