@@ -10,11 +10,10 @@ ARG ASSEMBLED=assembled
 FROM ${RUST} AS assembled
 WORKDIR /source
 COPY . .
-ENV CARGO_PROFILE_RELEASE_STRIP=symbols CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
-RUN cargo build --release --locked --package zebu-cli
+RUN cargo build --profile shipped --locked --package zebu-cli
 RUN mkdir /release \
  && cp -R bin LICENSE-* /release \
- && cp target/release/zebu /release/bin \
+ && cp target/shipped/zebu /release/bin \
  && dist/image/assemble.sh / /release /assembled
 
 FROM ${DEBIAN} AS system

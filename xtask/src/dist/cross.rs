@@ -24,9 +24,9 @@ pub(super) fn build(context: &Context, arch: Arch) -> Result<PathBuf> {
     context.run(
         cargo(context, "rustc", &target, &folder)?
             .arg(format!("--target={target}.2.{GLIBC_MINOR}"))
-            .arg("--profile=dist"),
+            .arg("--profile=shipped"),
     )?;
-    Ok(folder.join(target).join("dist/zebu"))
+    Ok(folder.join(target).join("shipped/zebu"))
 }
 
 /// Runs `cargo check` for macOS.
