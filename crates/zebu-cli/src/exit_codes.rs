@@ -115,11 +115,29 @@ mod tests {
         for code in ExitCode::ALL {
             let _ = writeln!(page, "| {} | {} | {} |", code.code(), code.meaning(), code.remedy());
         }
+        page.push_str(&table("backup", crate::backup::CODES));
         page.push_str(&table("check-config", &check_config::CODES));
         page.push_str(&table("doctor", &doctor::CODES));
         page.push_str(&table("health", &health::CODES));
+        page.push_str(&table("history", &crate::past::history::CODES));
         page.push_str(&table("inspect", &inspect::CODES));
+        page.push_str(&table("lock", &crate::scripting::lock::CODES));
+        page.push_str(&table("watch", &crate::scripting::watch::CODES));
         page.push_str(&table("purge", &purge::CODES));
+        page.push_str(&table("top", crate::activity::TOP_CODES));
+        page.push_str(&table("who", crate::activity::WHO_CODES));
+        for command in ["completions", "man"] {
+            let codes = [
+                (0, "the text was written"),
+                (1, "it cannot be written"),
+                INVALID_ARGUMENTS,
+            ];
+            page.push_str(&table(command, &codes));
+        }
+        page.push_str(&table("restore", &crate::past::restore::CODES));
+        for command in ["move-leader", "drain", "member"] {
+            page.push_str(&table(command, &crate::ensemble::CODES));
+        }
         for (command, codes) in OTHERS {
             page.push_str(&table(command, codes));
         }
@@ -142,7 +160,10 @@ mod tests {
     #[test]
     fn page_has_a_section_for_every_command() {
         let page = page();
-        for command in Cli::command().get_subcommands() {
+        for command in Cli::command()
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set())
+        {
             let heading = format!("\n## zebu {}\n", command.get_name());
             assert!(page.contains(&heading), "add the exit codes of {}", command.get_name());
         }
