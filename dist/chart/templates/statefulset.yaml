@@ -28,6 +28,8 @@ spec:
     spec:
       {{- include "zebu.pod" . | nindent 6 }}
       serviceAccountName: {{ include "zebu.serviceAccount" . }}
+      {{- /* Kubernetes copies the name to this old field, where it would outlive a rollback to a chart without an account. */}}
+      serviceAccount: {{ include "zebu.serviceAccount" . }}
       enableServiceLinks: {{ $values.enableServiceLinks }}
       terminationGracePeriodSeconds: {{ add $drainSeconds 30 }}
       affinity: {{- include "zebu.render" (list . $values.affinity) | default (include "zebu.affinity" . | trim) | default "{}" | nindent 8 }}
