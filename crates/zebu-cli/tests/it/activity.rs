@@ -18,7 +18,7 @@ fn start() -> (TempDir, Server, Session) {
     (dir, server, client)
 }
 
-fn zebu(server: impl ToString, line: &str) -> Command {
+fn zebu(server: impl std::fmt::Display + Copy, line: &str) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
     command
         .args(line.split(' '))
@@ -86,7 +86,7 @@ fn who_names_the_client_and_then_only_the_session_that_it_has_left() {
     for mut command in [
         zebu(address, "who /app/leader"),
         zebu(address, "who /app"),
-        zebu(format!("{address}/app"), "who /leader"),
+        zebu(format!("{address}/app").as_str(), "who /leader"),
     ] {
         let shown = text(&mut command, 0);
         assert!(shown.contains(&own) && shown.contains(&session), "{shown}");

@@ -241,11 +241,11 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     assert_eq!(learner.node.active_sessions(learner.now.mono).count(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
-    // The learner reports no activity until an eighth of a tick after its previous report. This saves it from scanning
+    // The learner reports no activity until a sixteenth of a tick after its previous report. This saves it from scanning
     // all of its clients on every ping from the leader.
     let now = learner.now.mono;
-    assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 8 - 1)).count(), 0);
-    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 8)).collect();
+    assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 16 - 1)).count(), 0);
+    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 16)).collect();
     assert_eq!(heard, [(client.session(), 4000)]);
     members.leader.pass(3000);
     members

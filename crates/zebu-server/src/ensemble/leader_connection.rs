@@ -444,8 +444,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_leader_is_reached_at_its_new_address_while_dns_has_the_old_one() {
-        let (old, _open) = zebu_testkit::ports::firewalled();
-        let listener = TcpListener::bind(("127.91.0.3", old.port())).unwrap();
+        let (old, _open) = firewalled();
+        let listener = TcpListener::bind(("127.91.0.9", old.port())).unwrap();
         let new = listener.local_addr().unwrap();
         let names = Arc::new(Names::new(move |_| Ok(vec![old])));
         names.sightings.record("zk1", new.ip());
