@@ -223,7 +223,8 @@ fn commands_have_javas_fields() {
     let environment = get(address, "/commands/envi");
     assert_eq!(names(environment.body()).len(), 18 + 2);
     let page = get(address, "/commands");
-    assert_eq!(page.body().lines().count(), 2 * 29, "{}", page.body());
+    // Those of Java, `drain` and `move_leader`.
+    assert_eq!(page.body().lines().count(), 2 * (29 + 2), "{}", page.body());
 }
 
 /// Returns a client that owns one ephemeral node and has set two watches.
