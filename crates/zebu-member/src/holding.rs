@@ -46,8 +46,8 @@ impl<O: Outside> Member<O> {
             parked.extend_from_within(..);
         }
         let now = out.host().now();
-        for requests in parked {
-            self.requests(out, &requests, now);
+        for mut requests in parked {
+            self.requests(out, &mut requests, now);
         }
     }
 

@@ -299,7 +299,7 @@ impl<O: Outside> Member<O> {
 
     /// Passes requests from a client with an established session to [`Node::requests`]. While the leader changes, they
     /// wait.
-    pub fn requests(&mut self, out: &mut O, requests: &ClientRequests, now: Now) {
+    pub fn requests(&mut self, out: &mut O, requests: &mut ClientRequests, now: Now) {
         self.had_client_input = true;
         if let Some(parked) = &mut self.holding.parked {
             return parked.push(requests.clone());

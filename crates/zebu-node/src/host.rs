@@ -55,6 +55,13 @@ pub trait Host {
     /// If the log cannot be written. This error is fatal.
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped>;
 
+    /// Returns whether [`Host::log`] would probably return only when this batch is durable.
+    fn waits_for_log(&mut self, batch: &LogBatch) -> bool;
+
+    /// Returns for how long, since the last call, [`Host::log`] has waited for the disk while other threads served
+    /// clients.
+    fn take_served_ms(&mut self) -> u64;
+
     /// Returns whether the disk has room for more client writes. A host that knows more overrides [`Host::room`].
     fn has_room(&self) -> bool {
         true

@@ -29,6 +29,7 @@ mod punctuality;
 mod read;
 mod room;
 mod session;
+mod standalone;
 mod watch;
 
 pub use arena::Arena;
@@ -48,6 +49,7 @@ pub use punctuality::Punctuality;
 pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed};
 pub use room::{DiskState, MemoryShares, MemoryUse, Room, Shortage, SinceSnapshot, Volume};
 pub use session::{Expired, SessionHandle, SessionTracker, bucket_end, lease_ms};
+pub use standalone::Standalone;
 pub use watch::{Fired, Swept, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};
 pub use zebu_tree::{Divergence, Listing};
 

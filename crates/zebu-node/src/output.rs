@@ -217,6 +217,13 @@ impl Rope {
         true
     }
 
+    /// Allocates room for `bytes` of output, unless there already is a buffer.
+    pub fn expect(&mut self, bytes: impl FnOnce() -> usize) {
+        if self.tail.capacity() == 0 {
+            self.tail.reserve(bytes());
+        }
+    }
+
     /// Reuses `buffer` for subsequent output, to save an allocation.
     pub fn recycle(&mut self, mut buffer: Vec<u8>) {
         if self.tail.capacity() == 0 {
@@ -227,6 +234,7 @@ impl Rope {
 }
 
 impl Write for Rope {
+    #[inline]
     fn put(&mut self, bytes: &[u8]) {
         self.tail.extend_from_slice(bytes);
     }

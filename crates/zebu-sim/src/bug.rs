@@ -175,6 +175,8 @@ pub enum Bug {
     LonelyWinnerIgnored,
     /// A leader whose disk hangs keeps its followers, although they are too few to commit without it.
     StalledLeaderStays,
+    /// A client's event is handled before earlier ones that still wait in the node thread's queue.
+    QueueOvertaken,
 }
 
 impl Bug {
@@ -226,7 +228,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 70] = [
+    pub const ALL: [Self; 71] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -297,5 +299,6 @@ impl Bug {
         Self::SilentWinnerAwaited,
         Self::LonelyWinnerIgnored,
         Self::StalledLeaderStays,
+        Self::QueueOvertaken,
     ];
 }

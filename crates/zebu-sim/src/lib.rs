@@ -56,6 +56,11 @@ pub use zebu_store::sim_disk::{Fault, Random};
 /// Parameters for a simulated run: ensemble size, features and faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
+    /// Whether the only server runs without an ensemble. Needs one voter, and none of the features of ensembles.
+    pub is_standalone: bool,
+    /// Whether events wait in queues and take shortcuts, as they do between the threads of a real server. Otherwise,
+    /// each event is handled when it arrives.
+    pub has_queues: bool,
     /// Number of voters.
     pub voters: usize,
     /// Number of observers.
@@ -120,7 +125,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 25] = [
+    pub const ALL: [(&str, Self); 29] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -310,6 +315,34 @@ impl Plan {
                 ..Self::HELD
             },
         ),
+        (
+            "standalone",
+            Self {
+                is_standalone: true,
+                voters: 1,
+                request_ms_max: 20,
+                ..Self::QUEUES
+            },
+        ),
+        ("queues", Self::QUEUES),
+        (
+            "queues-changing",
+            Self {
+                observers: 2,
+                strangers: 1,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                change_ms_max: Some(2000),
+                ..Self::QUEUES
+            },
+        ),
+        (
+            "queues-held",
+            Self {
+                has_queues: true,
+                ..Self::HELD
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -319,6 +352,13 @@ impl Plan {
             },
         ),
     ];
+
+    const QUEUES: Self = Self {
+        has_queues: true,
+        faulty_ms: 15_000,
+        request_ms_max: 15,
+        ..Self::DEFAULT
+    };
 
     const HELD: Self = Self {
         has_leader_changes: true,
@@ -339,6 +379,8 @@ impl Plan {
     };
 
     const DEFAULT: Self = Self {
+        is_standalone: false,
+        has_queues: false,
         silence_ms: None,
         voters: 3,
         observers: 0,
@@ -423,6 +465,10 @@ pub struct Report {
     pub expirations: u64,
     /// Number of times that a connection outlived the role of its server.
     pub held: u64,
+    /// Number of steps that ran at once after an event of the disk or of another server.
+    pub shortcuts: u64,
+    /// Number of steps that left events of clients in the queue.
+    pub portions: u64,
     /// Watch events.
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
@@ -461,6 +507,8 @@ impl Report {
         self.renewals += other.renewals;
         self.expirations += other.expirations;
         self.held += other.held;
+        self.shortcuts += other.shortcuts;
+        self.portions += other.portions;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);

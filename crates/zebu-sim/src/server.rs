@@ -1,20 +1,23 @@
 //! A simulated server process: the real protocol code, together with its simulated disk and connections.
 
+mod driver;
 mod files;
 mod machine;
 mod steps;
 
 use std::cell::RefCell;
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_member::{Member, MemberConfig};
-use zebu_node::{Node, NodeConfig};
+use zebu_node::{Node, NodeConfig, Standalone};
 use zebu_store::sim_disk::SimDisk;
 use zebu_store::{Store, StoreOptions};
 use zebu_tree::{Settings, Tree};
 use zebu_zab::{OwnHistory, Peer, PeerConfig};
 
+pub(crate) use self::driver::{ClientEvent, Driver};
 pub(crate) use self::files::{
     Dump, Stored, check_replayed, copy_of, dump, fingerprint, load, received, write_snapshot, write_snapshot_for,
 };
@@ -28,8 +31,10 @@ pub(crate) const NEW_SERVER_MARKER: &str = "/data/initialize";
 
 /// A running process.
 pub(crate) struct Process {
-    pub(crate) member: Member<Machine>,
+    pub(crate) driver: Driver,
     pub(crate) machine: Machine,
+    /// The events of clients that wait for the next step.
+    pub(crate) queue: VecDeque<ClientEvent>,
     /// Whether the server's protocol code has input that it has not processed yet.
     pub(crate) is_turn_due: bool,
     /// Number of consecutive times that the protocol code has run and then asked to run again immediately. A high count
@@ -48,6 +53,7 @@ pub(crate) struct Setup {
     pub(crate) random: Random,
     pub(crate) conditions: Conditions,
     pub(crate) bug: Option<Bug>,
+    pub(crate) is_standalone: bool,
     /// Whether the server writes its files the way a Java server does.
     pub(crate) is_java: bool,
     /// Whether to inject frequent power failures during synchronization, while the server is saving the leader's data.
@@ -86,17 +92,27 @@ impl Process {
             last_zxid: recovered.last_zxid,
         };
         let mut machine = Machine::new(disk, store, tree, own, &setup);
-        let mut node = Node::in_ensemble(setup.node, &machine.replica, setup.conditions.now);
+        let mut node = match setup.is_standalone {
+            true => Node::new(setup.node, &machine.replica, setup.conditions.now),
+            false => Node::in_ensemble(setup.node, &machine.replica, setup.conditions.now),
+        };
         // Simulated sessions have few nodes.
         node.end_sessions_in_portions_of(2);
-        let peer = Peer::new(setup.peer, own, recent).with_log();
-        let mut member = Member::new(setup.member, node, peer, &mut machine);
-        if let Some(fault) = setup.bug.and_then(Bug::in_member) {
-            member.put_in(fault);
-        }
+        let driver = if setup.is_standalone {
+            machine.stand_alone();
+            Driver::Standalone(Box::new(Standalone::new(node, setup.node.tick_ms, &mut machine)))
+        } else {
+            let peer = Peer::new(setup.peer, own, recent).with_log();
+            let mut member = Member::new(setup.member, node, peer, &mut machine);
+            if let Some(fault) = setup.bug.and_then(Bug::in_member) {
+                member.put_in(fault);
+            }
+            Driver::Member(Box::new(member))
+        };
         Ok(Self {
-            member,
+            driver,
             machine,
+            queue: VecDeque::new(),
             is_turn_due: false,
             restless_turns: 0,
             ends_by: None,
@@ -112,8 +128,13 @@ impl Process {
         self.machine.flushing.is_none() && self.tree().last_zxid() <= self.machine.logged
     }
 
+    /// Returns whether a process that is shutting down may exit.
+    pub(crate) fn is_finished(&self, is_late: bool) -> bool {
+        self.queue.is_empty() && self.driver.is_finished(is_late)
+    }
+
     /// Returns whether the process has finished all work that it accepted.
     pub(crate) fn is_at_rest(&self) -> bool {
-        self.member.is_finished(true) && self.member.node().outstanding() == 0 && !self.machine.has_unsent()
+        self.is_finished(true) && self.driver.node().outstanding() == 0 && !self.machine.has_unsent()
     }
 }

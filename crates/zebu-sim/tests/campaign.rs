@@ -169,6 +169,31 @@ fn connections_outlive_changes_of_leader() {
     }
 }
 
+#[test]
+fn invariants_hold_with_queues_and_shortcuts() {
+    for (name, seeds) in [("queues", 30), ("queues-changing", 15), ("queues-held", 60)] {
+        let total = campaign(name, seeds);
+        assert!(total.shortcuts > seeds * 100 && total.portions > seeds, "{total:?}");
+    }
+}
+
+#[test]
+fn invariants_hold_on_a_standalone_server() {
+    let total = campaign("standalone", 60);
+    for count in [
+        total.shortcuts,
+        total.portions,
+        total.own_snapshots,
+        total.disk_failures,
+        total.starts_for_both,
+        total.renewals,
+        total.expirations,
+        total.events,
+    ] {
+        assert!(count > 0, "{total:?}");
+    }
+}
+
 /// Regression test for seeds that failed in earlier campaigns, including these:
 ///
 /// - 84443: a leader was slow to learn that a quorum had stored its history, and the checker reported a false
@@ -183,6 +208,7 @@ fn connections_outlive_changes_of_leader() {
 /// - 7222: a winner waited for a half-broken voter, because the healthy one had already accepted the same epoch.
 /// - 142908: a healthy server was avoided, because it had joined the half-broken leader instead of leading.
 /// - 102195: the voters of a healthy winner never came at the same time.
+/// - 1322: a write arrived while its session ended in portions, and the checker did not know the refusal.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -204,6 +230,7 @@ fn previously_failing_seeds_pass() {
         ("lasting", 7222),
         ("lasting", 142_908),
         ("lasting-of-five", 102_195),
+        ("queues-changing", 1322),
     ] {
         run(seed, plan(name)).unwrap();
     }
@@ -237,7 +264,7 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 49] = [
+const SOON: [(Bug, &str, u64); 53] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
@@ -282,6 +309,10 @@ const SOON: [(Bug, &str, u64); 49] = [
     (Bug::UncertainWriteHeld, "held", 200),
     (Bug::ParkedReordered, "held", 200),
     (Bug::ParkedRepeated, "held", 200),
+    (Bug::QueueOvertaken, "queues", 20),
+    (Bug::QueueOvertaken, "standalone", 20),
+    (Bug::AckBeforeFlush, "standalone", 20),
+    (Bug::EarlierWritesOvertaken, "standalone", 60),
     (Bug::RoomIgnored, "low-disks", 20),
     (Bug::RoomUnnoticed, "low-disks", 20),
     (Bug::LowLeaderGivesUp, "low-disks", 20),

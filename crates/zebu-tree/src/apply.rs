@@ -7,6 +7,8 @@ use alloc::vec::Vec;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnHeader, TxnRecord};
 use zebu_proto::{AclList, ErrorCode, Owner, Stat, StatPersisted, Value, ValueRef, Zxid, path};
 
+use crate::edit::Data;
+use crate::known::Known;
 use crate::node::Slot;
 use crate::tree::{QUOTA, Tree};
 use crate::{Rights, quota};
@@ -67,21 +69,37 @@ impl Tree {
     ///
     /// Source: `org.apache.zookeeper.server.DataTree.processTxn`.
     pub fn apply(&mut self, record: &TxnRecord, changes: &mut impl Changes) -> Outcome {
-        let outcome = self.apply_body(&record.header, &record.txn, changes);
-        self.advance(record.header.zxid);
+        self.apply_known(record, &mut core::iter::empty(), changes)
+    }
+
+    /// Like [`Tree::apply`]. `known` is empty, or has one entry for each operation of the transaction.
+    pub(crate) fn apply_known(
+        &mut self,
+        record: &TxnRecord,
+        known: &mut impl Iterator<Item = Known>,
+        changes: &mut impl Changes,
+    ) -> Outcome {
+        let header = &record.header;
+        let outcome = match &record.txn {
+            Txn::Multi(elements) => self.apply_multi(header, elements, known, changes),
+            txn => self.apply_body(header, txn, known.next().unwrap_or_default(), changes),
+        };
+        self.advance(header.zxid);
         outcome
     }
 
-    fn apply_body(&mut self, header: &TxnHeader, txn: &Txn, changes: &mut impl Changes) -> Outcome {
+    fn apply_body(&mut self, header: &TxnHeader, txn: &Txn, known: Known, changes: &mut impl Changes) -> Outcome {
         match txn {
-            Txn::Create(create) => self.apply_create(header, create, changes),
-            Txn::Delete { path } | Txn::DeleteContainer { path } => self.apply_delete(header.zxid, path, changes),
+            Txn::Create(create) => self.apply_create(header, create, known, changes),
+            Txn::Delete { path } | Txn::DeleteContainer { path } => {
+                self.apply_delete(header.zxid, path, known, changes)
+            }
             Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
-                self.apply_set_data(header, path, data, *version, changes)
+                self.apply_set_data(header, path, data, *version, known, changes)
             }
             Txn::SetAcl { path, acl, version } => self.apply_set_acl(path, acl, *version),
             Txn::Check { .. } => Outcome::Done,
-            Txn::Multi(elements) => self.apply_multi(header, elements, changes),
+            Txn::Multi(_) => unreachable!("the elements of a multi are never multis"),
             Txn::CreateSession { timeout_ms } => {
                 self.sessions.insert(header.session, *timeout_ms);
                 Outcome::Done
@@ -94,11 +112,17 @@ impl Tree {
         }
     }
 
-    fn apply_create(&mut self, header: &TxnHeader, create: &CreateTxn, changes: &mut impl Changes) -> Outcome {
+    fn apply_create(
+        &mut self,
+        header: &TxnHeader,
+        create: &CreateTxn,
+        known: Known,
+        changes: &mut impl Changes,
+    ) -> Outcome {
         let Some((parent_path, name)) = path::split(&create.path) else {
             return Outcome::error(ErrorCode::NoNode);
         };
-        let Some(parent) = self.find(parent_path) else {
+        let Some(parent) = self.find_again(parent_path, known.place) else {
             return Outcome::error(ErrorCode::NoNode);
         };
         let owner = match create.kind {
@@ -110,7 +134,9 @@ impl Tree {
             CreateTxnKind::Ttl { ttl_ms } => Owner::Ttl(ttl_ms),
         };
         let stat = fresh_stat(header, owner.raw(self.settings.owner_rules));
-        if let Some(existing) = self.find_child(parent, name) {
+        let is_new = known.prefix.is_some();
+        debug_assert!(!is_new || self.find_child(parent, name).is_none(), "{}", create.path);
+        if !is_new && let Some(existing) = self.find_child(parent, name) {
             self.begin_again(existing, create, &stat);
             self.change_stat(parent_path, parent, |parent| {
                 // Logs written before ZooKeeper 3.4 have no `parent_cversion`, which then reads as −1. In that case,
@@ -121,7 +147,8 @@ impl Tree {
             });
             return Outcome::error(ErrorCode::NodeExists);
         }
-        let slot = self.insert_node(&create.path, parent, name, (&create.data).into(), &create.acl, &stat);
+        let data = Data::with_prefix(&create.path, (&create.data).into(), known.prefix);
+        let slot = self.insert_node(&create.path, parent, name, data, &create.acl, &stat);
         self.change_stat(parent_path, parent, |parent| {
             let cversion = match create.parent_cversion {
                 -1 => parent.cversion.wrapping_add(1),
@@ -156,11 +183,11 @@ impl Tree {
         }
     }
 
-    fn apply_delete(&mut self, zxid: Zxid, node_path: &str, changes: &mut impl Changes) -> Outcome {
+    fn apply_delete(&mut self, zxid: Zxid, node_path: &str, known: Known, changes: &mut impl Changes) -> Outcome {
         let Some((parent_path, name)) = path::split(node_path) else {
             return Outcome::error(ErrorCode::NoNode);
         };
-        let Some(parent) = self.find(parent_path) else {
+        let Some(parent) = self.find_again(parent_path, known.place) else {
             return Outcome::error(ErrorCode::NoNode);
         };
         let raise = |parent: &mut StatPersisted| parent.pzxid = parent.pzxid.max(zxid);
@@ -201,12 +228,13 @@ impl Tree {
         path: &str,
         data: &Value,
         version: i32,
+        known: Known,
         changes: &mut impl Changes,
     ) -> Outcome {
-        let Some(slot) = self.find(path) else {
+        let Some(slot) = self.find_again(path, known.place) else {
             return Outcome::error(ErrorCode::NoNode);
         };
-        let node = self.set_data(path, slot, data.into(), |stat| {
+        let node = self.set_data(path, slot, Data::with_prefix(path, data.into(), known.prefix), |stat| {
             stat.version = version;
             stat.mzxid = header.zxid;
             stat.mtime = header.time.0;
@@ -228,7 +256,13 @@ impl Tree {
     }
 
     /// Applies all operations of a multi, or none if the leader refused it. A refused multi contains error entries.
-    fn apply_multi(&mut self, header: &TxnHeader, elements: &[Txn], changes: &mut impl Changes) -> Outcome {
+    fn apply_multi(
+        &mut self,
+        header: &TxnHeader,
+        elements: &[Txn],
+        known: &mut impl Iterator<Item = Known>,
+        changes: &mut impl Changes,
+    ) -> Outcome {
         let refused = elements
             .iter()
             .position(|element| matches!(element, Txn::Error { err } if *err != 0));
@@ -237,7 +271,7 @@ impl Tree {
             return Outcome::Multi(
                 elements
                     .iter()
-                    .map(|txn| self.apply_body(header, txn, changes))
+                    .map(|txn| self.apply_body(header, txn, known.next().unwrap_or_default(), changes))
                     .collect(),
             );
         };
@@ -253,10 +287,10 @@ impl Tree {
         let session = header.session;
         for path in paths {
             // Apply the delete even if the node no longer exists, because it also advances the parent's `pzxid`.
-            self.apply_delete(header.zxid, path, changes);
+            self.apply_delete(header.zxid, path, Known::default(), changes);
         }
         for path in self.ephemerals(session) {
-            self.apply_delete(header.zxid, &path, changes);
+            self.apply_delete(header.zxid, &path, Known::default(), changes);
         }
         self.sessions.remove(&session);
     }
@@ -313,7 +347,13 @@ impl Tree {
 
     /// Rewrites a `zookeeper_stats` node in place, without changing its version or zxid and without triggering watches.
     fn write_usage(&mut self, stats_path: &str, slot: Slot, usage: &quota::Track) {
-        self.set_data(stats_path, slot, ValueRef::Bytes(usage.to_text().as_bytes()), |_| ());
+        let text = usage.to_text();
+        self.set_data(
+            stats_path,
+            slot,
+            Data::new(stats_path, ValueRef::Bytes(text.as_bytes())),
+            |_| (),
+        );
     }
 
     /// Finds all quotas and recalculates the usage of their subtrees. Called after the tree has been loaded.

@@ -211,11 +211,19 @@ impl<'a> Body<'a> {
         bytes[5..9].copy_from_slice(&count.to_le_bytes());
     }
 
+    /// Decodes only the zxid that created the node.
+    #[inline]
+    pub(crate) fn decode_czxid(bytes: &[u8]) -> Zxid {
+        let mut rest = Rest::from_name(bytes);
+        rest.short_bytes();
+        let [lens] = rest.take();
+        Zxid(rest.sized(lens & 0xf))
+    }
+
     /// Decodes only the node's name.
     #[inline(always)]
     pub(crate) fn decode_name(bytes: &'a [u8]) -> &'a [u8] {
-        let children_bytes = if bytes[0] & HAS_CHILDREN == 0 { 0 } else { 24 };
-        Rest(&bytes[1 + children_bytes..]).short_bytes()
+        Rest::from_name(bytes).short_bytes()
     }
 }
 
@@ -223,6 +231,13 @@ impl<'a> Body<'a> {
 struct Rest<'a>(&'a [u8]);
 
 impl<'a> Rest<'a> {
+    /// Skips the flags and the child fields of an encoded node.
+    #[inline(always)]
+    fn from_name(bytes: &'a [u8]) -> Self {
+        let children_bytes = if bytes[0] & HAS_CHILDREN == 0 { 0 } else { 24 };
+        Self(&bytes[1 + children_bytes..])
+    }
+
     fn take<const N: usize>(&mut self) -> [u8; N] {
         let (taken, rest) = self.0.split_first_chunk().expect("a body ends with its data");
         self.0 = rest;
@@ -288,6 +303,7 @@ impl<'a> Rest<'a> {
     }
 }
 
+#[inline(always)]
 fn put_pair(out: &mut Vec<u8>, first: i64, second: i64) {
     let len = |number: i64| (64 - number.leading_zeros()).div_ceil(8).to_le_bytes()[0];
     let (first_len, second_len) = (len(first), len(second));
@@ -300,6 +316,7 @@ fn put_pair(out: &mut Vec<u8>, first: i64, second: i64) {
     }
 }
 
+#[inline(always)]
 fn put_number(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number.to_le_bytes()[0] | 0x80);
@@ -319,6 +336,7 @@ mod tests {
         bytes.extend_from_slice(b"rounded up");
         assert_eq!(&Body::decode(&bytes), body);
         assert_eq!(Body::decode_name(&bytes), body.name);
+        assert_eq!(Body::decode_czxid(&bytes), body.stat.czxid);
         assert_eq!(Body::decode_children(&bytes), body.children);
         assert_eq!(Body::decode_acl(&bytes), body.acl);
         if body.children != Children::None {

@@ -8,6 +8,26 @@ use crate::digest;
 use crate::node::{Content, ROOT, Slot};
 use crate::tree::{Tree, digest_prefix};
 
+/// A node's new data, with the checksum of its path and that data.
+#[derive(Clone, Copy)]
+pub(crate) struct Data<'a> {
+    value: ValueRef<'a>,
+    prefix: u32,
+}
+
+impl<'a> Data<'a> {
+    pub(crate) fn new(path: &str, value: ValueRef<'a>) -> Self {
+        Self::with_prefix(path, value, None)
+    }
+
+    /// Computes the checksum unless it is given.
+    pub(crate) fn with_prefix(path: &str, value: ValueRef<'a>, prefix: Option<u32>) -> Self {
+        let prefix = prefix.unwrap_or_else(|| digest::prefix(path, value.as_bytes()));
+        debug_assert_eq!(prefix, digest::prefix(path, value.as_bytes()), "{path}");
+        Self { value, prefix }
+    }
+}
+
 impl Tree {
     /// Adds a node below an existing parent, without changing the parent's metadata.
     pub(crate) fn insert_node(
@@ -15,12 +35,11 @@ impl Tree {
         path: &str,
         parent: Slot,
         name: &str,
-        data: ValueRef<'_>,
+        Data { value: data, prefix }: Data<'_>,
         acl: &AclList,
         stat: &StatPersisted,
     ) -> Slot {
         self.capture(parent);
-        let prefix = digest::prefix(path, data.as_bytes());
         let content = Content {
             data,
             stat,
@@ -73,11 +92,10 @@ impl Tree {
         &mut self,
         path: &str,
         slot: Slot,
-        data: ValueRef<'_>,
+        Data { value: data, prefix }: Data<'_>,
         change: impl FnOnce(&mut StatPersisted),
     ) -> Replaced {
         self.capture(slot);
-        let prefix = digest::prefix(path, data.as_bytes());
         let (digest, replaced) = self.nodes.set_data(slot, data, prefix, |body, old| {
             let digest = digest::node(digest_prefix(path, body, old), &body.stat);
             change(&mut body.stat);
@@ -109,7 +127,7 @@ impl Tree {
         self.unregister_owner(slot, owner);
         self.register_owner(slot, stat.ephemeral_owner);
         self.set_acl(slot, acl);
-        self.set_data(path, slot, data, |old| *old = *stat);
+        self.set_data(path, slot, Data::new(path, data), |old| *old = *stat);
     }
 
     pub(crate) fn set_acl(&mut self, slot: Slot, acl: &AclList) {

@@ -4,6 +4,7 @@
 //!
 //! * [`Pending::prepare`] checks a request against the tree *and* the transactions in flight, and creates the
 //!   transaction that will be logged, replicated and applied. It runs only on the leader or on a standalone server.
+//!   The work that needs no tree can be done beforehand ([`DecodedWrite`]).
 //! * [`Tree::apply`] applies a transaction. No other function changes the tree: leaders, learners, replay after a
 //!   restart and the simulator all call it.
 //!
@@ -27,6 +28,7 @@ mod edit;
 mod hash;
 mod heap;
 mod hidden_ttl;
+mod known;
 mod listing;
 mod load;
 mod node;
@@ -40,6 +42,7 @@ pub mod snapshot;
 mod survey;
 mod tree;
 mod verify;
+mod write;
 
 pub use apply::{Change, Changes, Outcome};
 pub use depth::is_too_deep;
@@ -53,6 +56,7 @@ pub use settings::{QuotaRefused, Settings};
 pub use survey::{Subtree, Survey};
 pub use tree::{CONFIG, NodeView, Tree};
 pub use verify::{Divergence, Replayed, Verdict};
+pub use write::DecodedWrite;
 
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,7 @@ use thiserror::Error;
 use zebu_proto::snapshot::{ACL_KEY_OPEN, NodeRecord};
 use zebu_proto::{Acl, AclList, Perms, SessionId, ValueRef, Zxid};
 
+use crate::edit::Data;
 use crate::hash::SeededMap;
 use crate::node::{ROOT, Slot};
 use crate::{Settings, Tree};
@@ -121,7 +122,8 @@ impl Loader {
             return Err(LoadError::Twice { path: path.into() });
         }
         let acl = self.list(record.acl_key).clone();
-        self.tree.insert_node(path, parent, name, data, &acl, &record.stat);
+        self.tree
+            .insert_node(path, parent, name, Data::new(path, data), &acl, &record.stat);
         Ok(())
     }
 

@@ -7,7 +7,7 @@ use core::hash::BuildHasher;
 use core::ops::Range;
 
 use foldhash::quality::FixedState;
-use zebu_proto::{StatPersisted, Value, ValueRef};
+use zebu_proto::{StatPersisted, Value, ValueRef, Zxid};
 
 use crate::body::{Body, Stored};
 use crate::children::{Children, Tables};
@@ -145,6 +145,13 @@ impl Nodes {
 
     pub(crate) fn stat(&self, slot: Slot) -> StatPersisted {
         self.body(slot).stat
+    }
+
+    /// Returns the zxid that created the node in a slot, or `None` if the slot is free.
+    #[inline]
+    pub(crate) fn czxid(&self, slot: Slot) -> Option<Zxid> {
+        let link = self.slots.get(slot)?;
+        Some(Body::decode_czxid(self.heap.bytes(link.body)))
     }
 
     pub(crate) fn acl(&self, slot: Slot) -> u32 {

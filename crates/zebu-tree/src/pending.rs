@@ -1,12 +1,12 @@
 //! Checks write requests against the tree and the transactions in flight, and creates their transactions.
 
 use alloc::borrow::ToOwned;
-use alloc::format;
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 use foldhash::quality::FixedState;
-use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
+use zebu_proto::client::Request;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnDigest, TxnHeader, TxnRecord};
 use zebu_proto::{
     CreateMode, ErrorCode, Id, OpCode, Owner, OwnerRules, Perms, RequestedAcl, SessionId, StatPersisted, Value,
@@ -15,9 +15,12 @@ use zebu_proto::{
 
 use self::records::Records;
 use crate::apply::signed;
-use crate::restore_marker::{INTERRUPTED, RESTORE_MARKER, is_marker};
+use crate::known::{Known, Place};
+use crate::node::Slot;
+use crate::restore_marker::{INTERRUPTED, is_marker};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
-use crate::{Rights, Settings, Tree, access, digest, is_too_deep, quota};
+use crate::write::{Content, Create, Operation, Operations};
+use crate::{Changes, DecodedWrite, Outcome, Rights, Settings, Tree, access, digest, quota};
 
 mod exact;
 mod records;
@@ -44,6 +47,8 @@ pub struct RequestContext<'a> {
 pub struct Pending {
     /// The state of each changed node, or `None` if the node will be deleted.
     records: Records<Option<NodeState>>,
+    /// What was found out about each operation of the clients' writes in flight, oldest first.
+    known: VecDeque<(Zxid, Known)>,
     hash: FixedState,
     owner_rules: OwnerRules,
     /// Tree digest after the last prepared transaction.
@@ -60,6 +65,8 @@ pub struct Pending {
 /// The node properties needed to validate later requests.
 #[derive(Clone)]
 struct NodeState {
+    /// `None` if the node was not in the tree yet when it was last looked up.
+    slot: Option<Slot>,
     stat: StatPersisted,
     acl: Rights,
     children: u32,
@@ -81,13 +88,18 @@ impl NodeState {
         self.children += 1;
     }
 
-    /// Replaces the data of the node at `path`.
-    fn set_data(&mut self, context: &RequestContext<'_>, path: &str, data: &[u8], version: i32) {
+    /// Replaces the node's data. `prefix` is the checksum of its path and the new data.
+    fn set_data(&mut self, context: &RequestContext<'_>, data_len: usize, prefix: u32, version: i32) {
         self.stat.version = version;
         self.stat.mzxid = context.zxid;
         self.stat.mtime = context.time.0;
-        self.data_len = data.len();
-        self.digest_prefix = digest::prefix(path, data);
+        self.data_len = data_len;
+        self.digest_prefix = prefix;
+    }
+
+    fn place(&self) -> Option<Place> {
+        let czxid = self.stat.czxid;
+        self.slot.map(|slot| Place { slot, czxid })
     }
 
     /// Computes the node's contribution to the tree digest.
@@ -108,6 +120,7 @@ impl Pending {
         let hash = FixedState::with_seed(tree.settings().hash_seed);
         Self {
             records: Records::new(&hash),
+            known: VecDeque::new(),
             hash,
             owner_rules: tree.settings().owner_rules,
             digest: tree.digest(),
@@ -123,17 +136,25 @@ impl Pending {
     /// # Panics
     /// If the request is not a write.
     pub fn prepare(&mut self, tree: &Tree, context: &RequestContext<'_>, request: &Request<'_>) -> TxnRecord {
+        if let Some(write) = DecodedWrite::of(request) {
+            return self.prepare_write(tree, context, write);
+        }
         self.begin();
         let prepared = match request {
-            Request::Create(create) => self.create(tree, context, create, create.op, create.ttl_ms),
-            Request::Delete { path, version } => self.delete(tree, context, path, *version),
-            Request::SetData { path, data, version } => self.set_data(tree, context, path, *data, *version),
-            Request::SetAcl { path, acl, version } => self.set_acl(tree, context, path, acl, *version),
-            Request::Multi(multi) => Ok(self.multi(tree, context, multi)),
             Request::CloseSession => Ok(self.close_session(tree, context)),
             // The leader handles reconfigurations elsewhere, because they need information that is not in the tree.
             Request::Reconfig { .. } => Err(ErrorCode::Unimplemented),
             _ => unreachable!("only writes are prepared"),
+        };
+        self.record(tree.settings(), context, prepared)
+    }
+
+    /// Like [`Pending::prepare`], for a write that has been checked as far as is possible without the tree.
+    pub fn prepare_write(&mut self, tree: &Tree, context: &RequestContext<'_>, write: DecodedWrite) -> TxnRecord {
+        self.begin();
+        let prepared = match write.0 {
+            Operations::One(operation) => self.operation(tree, context, operation),
+            Operations::Multi(operations) => Ok(self.multi(tree, context, operations)),
         };
         self.record(tree.settings(), context, prepared)
     }
@@ -152,7 +173,7 @@ impl Pending {
     /// Undoes the transaction that was just prepared, and returns an error transaction to use in its place. The request
     /// then fails with `error`.
     pub fn refuse_last(&mut self, context: &RequestContext<'_>, error: ErrorCode) -> TxnRecord {
-        self.rollback();
+        self.rollback(context.zxid);
         self.refuse(context, error)
     }
 
@@ -180,9 +201,20 @@ impl Pending {
         self.records.iter().count()
     }
 
+    /// Applies the oldest prepared transaction as [`Tree::apply`] does, but without searching for its nodes or
+    /// computing the checksum of its data again. Then forgets its pending changes.
+    pub fn apply(&mut self, tree: &mut Tree, record: &TxnRecord, changes: &mut impl Changes) -> Outcome {
+        let zxid = record.header.zxid;
+        let mut known = core::iter::from_fn(|| Some(self.known.pop_front_if(|(of, _)| *of == zxid)?.1));
+        let outcome = tree.apply_known(record, &mut known, changes);
+        self.applied(zxid);
+        outcome
+    }
+
     /// Forgets the pending changes of all transactions up to `zxid`. Call this once they have been applied.
     pub fn applied(&mut self, zxid: Zxid) {
         self.records.applied(zxid);
+        while self.known.pop_front_if(|(of, _)| *of <= zxid).is_some() {}
     }
 
     fn begin(&mut self) {
@@ -191,9 +223,10 @@ impl Pending {
         self.digest_before = self.digest;
     }
 
-    /// Undoes the changes of the current request.
-    fn rollback(&mut self) {
+    /// Undoes the changes of the current request, whose transaction is `zxid`.
+    fn rollback(&mut self, zxid: Zxid) {
         self.records.rollback();
+        while self.known.pop_back_if(|(of, _)| *of == zxid).is_some() {}
         self.digest = self.digest_before;
     }
 
@@ -224,11 +257,30 @@ impl Pending {
     // Reading and writing records.
 
     fn node(&self, tree: &Tree, path: &str) -> Option<NodeState> {
+        self.node_found_by(tree, path, || tree.find(path))
+    }
+
+    /// Like [`Pending::node`], but starts the search at the node's parent.
+    fn child(&self, tree: &Tree, parent: &NodeState, path: &str) -> Option<NodeState> {
+        self.node_found_by(tree, path, || {
+            let (parent_path, name) = path::split(path)?;
+            tree.find_child(tree.find_again(parent_path, parent.place())?, name)
+        })
+    }
+
+    #[inline]
+    fn node_found_by(&self, tree: &Tree, path: &str, find: impl FnOnce() -> Option<Slot>) -> Option<NodeState> {
         if let Some(record) = self.records.find(path) {
-            return record.state.clone();
+            let mut state = record.state.clone()?;
+            if state.slot.is_none() && state.stat.czxid <= tree.last_zxid() {
+                state.slot = find();
+            }
+            return Some(state);
         }
-        let state = tree.node(path)?.state(path);
+        let slot = find()?;
+        let state = tree.node_in(slot).state(path);
         Some(NodeState {
+            slot: Some(slot),
             stat: state.stat,
             acl: state.acl.clone(),
             children: state.children,
@@ -267,58 +319,70 @@ impl Pending {
     /// Records the deletion of a node. Does nothing if the node is already gone.
     fn remove(&mut self, tree: &Tree, zxid: Zxid, path: &str) {
         let Some(node) = self.node(tree, path) else { return };
-        if let Some((parent_path, _)) = path::split(path)
-            && let Some(parent) = self.node(tree, parent_path)
-        {
+        let parent = path::split(path).and_then(|(parent_path, _)| Some((parent_path, self.node(tree, parent_path)?)));
+        self.remove_found(zxid, path, &node, parent);
+    }
+
+    /// Like [`Pending::remove`], for a caller that has looked up the node and its parent.
+    fn remove_found(&mut self, zxid: Zxid, path: &str, node: &NodeState, parent: Option<(&str, NodeState)>) {
+        if let Some((parent_path, parent)) = parent {
             self.change(zxid, parent_path, parent, |parent| {
                 parent.children = parent.children.saturating_sub(1);
                 parent.stat.pzxid = parent.stat.pzxid.max(zxid);
             });
         }
-        self.count_out(path, &node);
+        self.count_out(path, node);
         self.put(zxid, path, None);
     }
 
     // Each kind of request has its own function below. The order of the checks determines which error a client
     // receives.
 
-    fn create(
-        &mut self,
-        tree: &Tree,
-        context: &RequestContext<'_>,
-        create: &CreateRequest<'_>,
-        op: OpCode,
-        ttl_ms: i64,
-    ) -> Prepared {
-        let settings = tree.settings();
-        let mode = CreateMode::from_flags(create.flags).ok_or(ErrorCode::BadArguments)?;
+    fn operation(&mut self, tree: &Tree, context: &RequestContext<'_>, operation: Operation) -> Prepared {
+        let mut known = Known::default();
+        let txn = match operation {
+            Operation::Create(create) => self.create(tree, context, create, &mut known),
+            Operation::Delete { path, version } => self.delete(tree, context, path, version, &mut known),
+            Operation::SetData { content, version } => self.set_data(tree, context, content, version, &mut known),
+            Operation::SetAcl { path, acl, version } => self.set_acl(tree, context, path, &acl, version),
+            Operation::Check { path, version } => self.check_version_of(tree, context, path, version),
+            Operation::Read => Err(ErrorCode::MarshallingError),
+        }?;
+        self.known.push_back((context.zxid, known));
+        Ok(txn)
+    }
+
+    fn create(&mut self, tree: &Tree, context: &RequestContext<'_>, create: Create, known: &mut Known) -> Prepared {
+        let (settings, op, ttl_ms) = (tree.settings(), create.op, create.ttl_ms);
+        let mode = create.mode.ok_or(ErrorCode::BadArguments)?;
         check_ttl(settings, ttl_ms, mode, op)?;
         check(context.session_is_live, ErrorCode::SessionExpired)?;
-        let requested = slash_checked(&create.path)?;
-        let (parent_path, _) = path::split(requested).ok_or(ErrorCode::BadArguments)?;
+        if create.content.prefix.is_none() {
+            slash_checked(&create.content.path)?;
+        }
+        let (parent_path, _) = path::split(&create.content.path).ok_or(ErrorCode::BadArguments)?;
         let acl = access::fixup(&create.acl, context.ids, settings, &mut self.room)?;
         let parent = self.node(tree, parent_path).ok_or(ErrorCode::NoNode)?;
         check(
             parent.acl.permits(Perms::CREATE, context.ids, settings),
             ErrorCode::NoAuth,
         )?;
-        let path = if mode.is_sequential() {
-            format!("{requested}{:010}", parent.stat.cversion)
-        } else {
-            String::from(requested)
+        let parent_len = parent_path.len();
+        let Content { path, data, prefix } = match mode.is_sequential() {
+            true => create.content.numbered(parent.stat.cversion),
+            false => create.content,
         };
+        let digest_prefix = prefix.ok_or(ErrorCode::BadArguments)?;
+        // The root is the only node that is not a child of what precedes its last slash.
         check(
-            path::is_valid(&path) && !quota::is_fatal(&path) && !is_too_deep(&path) && path != RESTORE_MARKER,
-            ErrorCode::BadArguments,
+            path != "/" && self.child(tree, &parent, &path).is_none(),
+            ErrorCode::NodeExists,
         )?;
-        check(self.node(tree, &path).is_none(), ErrorCode::NodeExists)?;
         let parent_owner = settings.owner_rules.owner(parent.stat.ephemeral_owner);
         check(
             !matches!(parent_owner, Owner::Session(_)),
             ErrorCode::NoChildrenForEphemerals,
         )?;
-        let readable = quota::readable_when_new(&path, create.data);
-        let data = Value::from_option(readable.as_deref().map(str::as_bytes).or(create.data));
         self.check_quota(tree, &path, 1, signed(data.len()))?;
 
         let kind = match op {
@@ -332,10 +396,13 @@ impl Pending {
             },
         };
         let parent_cversion = parent.stat.cversion.wrapping_add(1);
-        self.change(context.zxid, parent_path, parent, |parent| {
+        let place = parent.place();
+        *known = Known { place, prefix };
+        self.change(context.zxid, &path[..parent_len], parent, |parent| {
             parent.add_child(context.zxid, parent_cversion)
         });
         let mut node = NodeState {
+            slot: None,
             stat: StatPersisted {
                 czxid: context.zxid,
                 mzxid: context.zxid,
@@ -348,7 +415,7 @@ impl Pending {
             acl: Rights::new(acl.clone(), &self.hash),
             children: 0,
             data_len: data.len(),
-            digest_prefix: digest::prefix(&path, data.as_bytes()),
+            digest_prefix,
             digest: None,
         };
         self.count_in(&path, &mut node);
@@ -362,9 +429,16 @@ impl Pending {
         }))
     }
 
-    fn delete(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str, version: i32) -> Prepared {
+    fn delete(
+        &mut self,
+        tree: &Tree,
+        context: &RequestContext<'_>,
+        owned: String,
+        version: i32,
+        known: &mut Known,
+    ) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
-        let path = deletable(path)?;
+        let path = deletable(&owned)?;
         // Refuse to delete a misplaced quota node, such as `/zookeeper/zookeeper_limits`, because the deletion would
         // crash Java servers. Only a Java leader or an older version of zebu can have created such a node.
         check(!quota::is_fatal(path), ErrorCode::BadArguments)?;
@@ -385,8 +459,9 @@ impl Pending {
         }
         check_version(version, node.stat.version)?;
         check(node.children == 0, ErrorCode::NotEmpty)?;
-        self.remove(tree, context.zxid, path);
-        Ok(Txn::Delete { path: path.to_owned() })
+        known.place = parent.place();
+        self.remove_found(context.zxid, path, &node, Some((parent_path, parent)));
+        Ok(Txn::Delete { path: owned })
     }
 
     fn remove_container(&mut self, tree: &Tree, context: &RequestContext<'_>, path: &str) -> Prepared {
@@ -409,30 +484,25 @@ impl Pending {
         &mut self,
         tree: &Tree,
         context: &RequestContext<'_>,
-        path: &str,
-        data: Option<&[u8]>,
+        Content { path, data, prefix }: Content,
         version: i32,
+        known: &mut Known,
     ) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
-        check(path::is_valid(path), ErrorCode::BadArguments)?;
-        let node = self.node(tree, path).ok_or(ErrorCode::NoNode)?;
+        let digest_prefix = prefix.ok_or(ErrorCode::BadArguments)?;
+        let node = self.node(tree, &path).ok_or(ErrorCode::NoNode)?;
         check(
             node.acl.permits(Perms::WRITE, context.ids, tree.settings()),
             ErrorCode::NoAuth,
         )?;
-        let readable = quota::readable(path, data);
-        let data = Value::from_option(readable.as_deref().map(str::as_bytes).or(data));
-        self.check_quota(tree, path, 0, signed(data.len()) - signed(node.data_len))?;
+        self.check_quota(tree, &path, 0, signed(data.len()) - signed(node.data_len))?;
         check_version(version, node.stat.version)?;
-        let version = next_version(node.stat.version);
-        self.change(context.zxid, path, node, |node| {
-            node.set_data(context, path, data.as_bytes(), version)
+        let (version, place) = (next_version(node.stat.version), node.place());
+        *known = Known { place, prefix };
+        self.change(context.zxid, &path, node, |node| {
+            node.set_data(context, data.len(), digest_prefix, version)
         });
-        Ok(Txn::SetData {
-            path: path.to_owned(),
-            data,
-            version,
-        })
+        Ok(Txn::SetData { path, data, version })
     }
 
     fn change_config(&mut self, tree: &Tree, context: &RequestContext<'_>, text: &[u8]) -> Prepared {
@@ -442,7 +512,7 @@ impl Pending {
             ErrorCode::NoAuth,
         )?;
         self.change(context.zxid, CONFIG, node, |node| {
-            node.set_data(context, CONFIG, text, -1)
+            node.set_data(context, text.len(), digest::prefix(CONFIG, text), -1)
         });
         Ok(Txn::Reconfig {
             path: CONFIG.to_owned(),
@@ -455,14 +525,14 @@ impl Pending {
         &mut self,
         tree: &Tree,
         context: &RequestContext<'_>,
-        path: &str,
+        path: String,
         acl: &RequestedAcl,
         version: i32,
     ) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
-        check(path::is_valid(path), ErrorCode::BadArguments)?;
+        check(path::is_valid(&path), ErrorCode::BadArguments)?;
         let acl = access::fixup(acl, context.ids, tree.settings(), &mut self.room)?;
-        let node = self.node(tree, path).ok_or(ErrorCode::NoNode)?;
+        let node = self.node(tree, &path).ok_or(ErrorCode::NoNode)?;
         check(
             node.acl.permits(Perms::ADMIN, context.ids, tree.settings()),
             ErrorCode::NoAuth,
@@ -470,52 +540,42 @@ impl Pending {
         check_version(version, node.stat.aversion)?;
         let version = next_version(node.stat.aversion);
         let rights = Rights::new(acl.clone(), &self.hash);
-        self.change(context.zxid, path, node, |node| {
+        self.change(context.zxid, &path, node, |node| {
             node.stat.aversion = version;
             node.acl = rights;
         });
-        Ok(Txn::SetAcl {
-            path: path.to_owned(),
-            acl,
-            version,
-        })
+        Ok(Txn::SetAcl { path, acl, version })
     }
 
-    fn check_version_of(&self, tree: &Tree, context: &RequestContext<'_>, path: &str, version: i32) -> Prepared {
+    fn check_version_of(&self, tree: &Tree, context: &RequestContext<'_>, path: String, version: i32) -> Prepared {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
-        check(path::is_valid(path), ErrorCode::BadArguments)?;
-        let node = self.node(tree, path).ok_or(ErrorCode::NoNode)?;
+        check(path::is_valid(&path), ErrorCode::BadArguments)?;
+        let node = self.node(tree, &path).ok_or(ErrorCode::NoNode)?;
         check(
             node.acl.permits(Perms::READ, context.ids, tree.settings()),
             ErrorCode::NoAuth,
         )?;
         check_version(version, node.stat.version)?;
         Ok(Txn::Check {
-            path: path.to_owned(),
+            path,
             version: next_version(node.stat.version),
         })
     }
 
     /// Prepares the operations of a multi in order, so that each sees the effects of the earlier ones. If any operation
     /// fails, those effects are undone and the transaction contains only error codes.
-    fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, multi: &MultiRequest<'_>) -> Txn {
-        let mut elements = Vec::with_capacity(multi.ops.len());
-        for op in &multi.ops {
-            let prepared = match op {
-                MultiOp::Create(create) => {
-                    let (op, ttl_ms) = inside_multi(create, tree.settings());
-                    self.create(tree, context, create, op, ttl_ms)
-                }
-                MultiOp::Delete { path, version } => self.delete(tree, context, path, *version),
-                MultiOp::SetData { path, data, version } => self.set_data(tree, context, path, *data, *version),
-                MultiOp::Check { path, version } => self.check_version_of(tree, context, path, *version),
-                MultiOp::GetData { .. } | MultiOp::GetChildren { .. } => Err(ErrorCode::MarshallingError),
-            };
-            match prepared {
+    fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, operations: Vec<Operation>) -> Txn {
+        let len = operations.len();
+        let mut elements = Vec::with_capacity(len);
+        for mut operation in operations {
+            if let Operation::Create(create) = &mut operation {
+                (create.op, create.ttl_ms) = inside_multi(create, tree.settings());
+            }
+            match self.operation(tree, context, operation) {
                 Ok(txn) => elements.push(txn),
                 Err(error) => {
-                    self.rollback();
-                    return refused_multi(elements.len(), error, multi.ops.len());
+                    self.rollback(context.zxid);
+                    return refused_multi(elements.len(), error, len);
                 }
             }
         }
@@ -549,8 +609,8 @@ impl Pending {
 /// to 3.8.1 make the same replacement.
 ///
 /// Source: `org.apache.zookeeper.Op.create`, `Op.Create.getOpcode`, `DataTree.processTxn`.
-fn inside_multi(create: &CreateRequest<'_>, settings: &Settings) -> (OpCode, i64) {
-    match CreateMode::from_flags(create.flags) {
+fn inside_multi(create: &Create, settings: &Settings) -> (OpCode, i64) {
+    match create.mode {
         Some(CreateMode::Container) => (OpCode::CreateContainer, -1),
         Some(mode) if mode.is_ttl() => (OpCode::CreateTtl, create.ttl_ms),
         _ if create.op == OpCode::CreateTtl => (OpCode::Create, -1),

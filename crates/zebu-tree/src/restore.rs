@@ -26,6 +26,7 @@ use thiserror::Error;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn};
 use zebu_proto::{AclList, Owner, SessionId, Value, ValueRef};
 
+use crate::edit::Data;
 use crate::load::unknown_acl;
 use crate::node::{GROUP, NONE, ROOT, Slot};
 use crate::tree::{CONFIG, QUOTA, SYSTEM};
@@ -622,7 +623,7 @@ impl Tree {
             })
             .collect();
         for (slot, path, text) in unreadable {
-            self.set_data(&path, slot, ValueRef::Bytes(text.as_bytes()), |_| ());
+            self.set_data(&path, slot, Data::new(&path, ValueRef::Bytes(text.as_bytes())), |_| ());
         }
     }
 

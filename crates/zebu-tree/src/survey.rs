@@ -136,7 +136,14 @@ mod tests {
         let parent = tree.find(parent).unwrap();
         let data = alloc::vec![b'x'; bytes];
         let stat = StatPersisted::default();
-        tree.insert_node(path, parent, name, ValueRef::Bytes(&data), &AclList::OPEN, &stat);
+        tree.insert_node(
+            path,
+            parent,
+            name,
+            crate::edit::Data::new(path, ValueRef::Bytes(&data)),
+            &AclList::OPEN,
+            &stat,
+        );
     }
 
     fn largest(tree: &Tree, count: usize) -> Vec<(String, u32, u64)> {

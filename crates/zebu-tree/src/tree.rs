@@ -12,6 +12,7 @@ use zebu_proto::{AclList, Id, Owner, Perms, SessionId, Stat, StatPersisted, Valu
 use crate::acl_table::AclTable;
 use crate::apply::signed;
 use crate::body::Body;
+use crate::edit::Data;
 use crate::hash::SeededMap;
 use crate::load::unknown_acl;
 use crate::node::{Content, Nodes, ROOT, Slot};
@@ -122,7 +123,7 @@ impl Tree {
                 && let Some((parent, name)) = zebu_proto::path::split(path)
                 && let Some(parent) = self.find(parent)
             {
-                self.insert_node(path, parent, name, ValueRef::Bytes(&[]), acl, &stat);
+                self.insert_node(path, parent, name, Data::new(path, ValueRef::Bytes(&[])), acl, &stat);
             }
         }
     }
@@ -241,9 +242,13 @@ impl Tree {
     #[must_use]
     #[inline]
     pub fn node(&self, path: &str) -> Option<NodeView<'_>> {
-        let slot = self.find(path)?;
+        self.find(path).map(|slot| self.node_in(slot))
+    }
+
+    #[inline]
+    pub(crate) fn node_in(&self, slot: Slot) -> NodeView<'_> {
         let body = self.nodes.body(slot);
-        Some(NodeView { tree: self, slot, body })
+        NodeView { tree: self, slot, body }
     }
 
     /// Returns the number of nodes below `path`, not counting the node at `path` itself. Takes a few milliseconds in a
@@ -396,7 +401,7 @@ impl Tree {
     /// Source: `ZKDatabase.initConfigInZKDatabase`.
     pub fn set_config(&mut self, text: &[u8], version: Zxid, now: WallMillis) {
         let Some(slot) = self.find(CONFIG) else { return };
-        self.set_data(CONFIG, slot, ValueRef::Bytes(text), |stat| {
+        self.set_data(CONFIG, slot, Data::new(CONFIG, ValueRef::Bytes(text)), |stat| {
             stat.mzxid = version;
             stat.mtime = now.0;
             stat.version = -1;

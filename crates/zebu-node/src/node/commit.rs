@@ -34,6 +34,10 @@ impl<C: Connection> Node<C> {
         if room.wants_txn {
             self.advance_zxid(host.now());
         }
+        if self.may_log() && host.waits_for_log(&self.common.history.log) {
+            // Replies to earlier writes must not wait for this batch.
+            self.commit_all(host, true)?;
+        }
         if let Some(last) = self.write_log(host)? {
             self.committed(last);
         }
@@ -134,7 +138,10 @@ impl<C: Connection> Node<C> {
         };
         let marks_session = matches!(record.txn, Txn::CreateSession { timeout_ms } if timeout_ms == ENDING_TIMEOUT_MS)
             && replica.tree.session_timeout(record.header.session).is_some();
-        let outcome = replica.tree.apply(record, &mut notifier);
+        let outcome = match &mut self.duty {
+            Duty::Deciding(deciding) => deciding.pending.apply(&mut replica.tree, record, &mut notifier),
+            Duty::Learning(_) | Duty::ReadOnly | Duty::Looking => replica.tree.apply(record, &mut notifier),
+        };
         if !matches!(self.duty, Duty::Looking) || requester.is_some() {
             outputs.applied(record, &outcome);
         }
@@ -156,12 +163,8 @@ impl<C: Connection> Node<C> {
             assert!(!is_own, "the tree is not what was prepared at {}", divergence.zxid);
             digests.diverged(divergence);
         }
-        match (&mut self.duty, &record.txn) {
-            (Duty::Deciding(deciding), _) => deciding.pending.applied(zxid),
-            (Duty::Learning(learning), Txn::CreateSession { timeout_ms }) => {
-                common.learn_of_session(record.header.session, *timeout_ms, learning.seen_at);
-            }
-            (Duty::Learning(_) | Duty::ReadOnly | Duty::Looking, _) => {}
+        if let (Duty::Learning(learning), Txn::CreateSession { timeout_ms }) = (&self.duty, &record.txn) {
+            common.learn_of_session(record.header.session, *timeout_ms, learning.seen_at);
         }
         if marks_session {
             self.session_marked(&record.header, outputs);

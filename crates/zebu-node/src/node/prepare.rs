@@ -3,7 +3,7 @@
 use zebu_proto::client::Request;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Epoch, ErrorCode, Id, OpCode, SessionId, Xid, Zxid};
-use zebu_tree::RequestContext;
+use zebu_tree::{DecodedWrite, RequestContext};
 
 use super::deciding::Deciding;
 use super::history::History;
@@ -17,6 +17,14 @@ use super::{Common, LearnerKey, Now, Owner};
 use crate::connection::Connection;
 use crate::read::Replica;
 
+/// A write to decide on.
+pub(super) struct Asked<'a> {
+    pub(super) request: &'a SessionRequest<'a>,
+    pub(super) op: OpCode,
+    /// The request, if another thread has decoded it.
+    pub(super) write: Option<DecodedWrite>,
+}
+
 impl Deciding {
     /// Turns a write from one of this server's own clients into a transaction.
     pub(super) fn write<C: Connection>(
@@ -24,15 +32,14 @@ impl Deciding {
         common: &mut Common<C>,
         replica: &Replica,
         requester: Requester,
-        op: OpCode,
-        request: &SessionRequest<'_>,
+        asked: Asked<'_>,
         now: Now,
     ) -> PendingKind {
-        if self.endings.contains(request.session) {
+        if self.endings.contains(asked.request.session) {
             // An error transaction would overtake the closeSession transaction, which is not prepared yet.
             return PendingKind::Refused(ErrorCode::SessionExpired);
         }
-        match self.decide(common, replica, Some(requester), op, request, now) {
+        match self.decide(common, replica, Some(requester), asked, now) {
             Ok(create2) => PendingKind::Write(create2),
             Err(error) => PendingKind::Refused(error),
         }
@@ -48,8 +55,7 @@ impl Deciding {
         common: &mut Common<C>,
         replica: &Replica,
         requester: Option<Requester>,
-        op: OpCode,
-        request: &SessionRequest<'_>,
+        Asked { request, op, write }: Asked<'_>,
         now: Now,
     ) -> Result<Create2Elements, ErrorCode> {
         let SessionRequest {
@@ -64,32 +70,14 @@ impl Deciding {
             self.close_session(common, replica, session, xid, requester, now);
             return Ok(Create2Elements::default());
         }
-        let request = Request::decode(op, body);
-        let create2 = request.as_ref().map(Create2Elements::of).unwrap_or_default();
-        let owns_nothing = |request: &Request<'_>| !makes_ephemeral(request);
-        let may_write = is_live || request.as_ref().is_ok_and(owns_nothing) && self.may_be_local(common, session);
+        let write = write.or_else(|| DecodedWrite::decode(op, body));
+        let create2 = write.as_ref().map(Create2Elements::of_write).unwrap_or_default();
+        let owns_nothing = || Request::decode(op, body).is_ok_and(|request| !makes_ephemeral(&request));
+        let may_write = is_live || self.may_be_local(common, session) && owns_nothing();
         let context = self.context(&common.history, session, xid, ids, may_write, now);
-        let record = match request {
-            Ok(Request::Reconfig {
-                joining,
-                leaving,
-                new_members,
-                config_id,
-            }) => {
-                let change = Change {
-                    joining: joining.as_deref(),
-                    leaving: leaving.as_deref(),
-                    new_members: new_members.as_deref(),
-                    config_id,
-                };
-                self.reconfig(&common.config, replica, &context, &change)
-            }
-            Ok(Request::CloseSession) => self.pending.refuse(&context, ErrorCode::SessionExpired),
-            Ok(request) => self.pending.prepare(replica.tree(), &context, &request),
-            // As in Java ZooKeeper, an undecodable multi produces an error transaction, whereas other undecodable
-            // requests are rejected without a transaction.
-            Err(_) if op == OpCode::Multi => self.pending.refuse(&context, ErrorCode::MarshallingError),
-            Err(_) => return Err(ErrorCode::MarshallingError),
+        let record = match write {
+            Some(write) => self.pending.prepare_write(replica.tree(), &context, write),
+            None => self.decide_other(common, replica, &context, op, body)?,
         };
         let history = &mut common.history;
         let len = self.propose(history, record, requester);
@@ -104,6 +92,39 @@ impl Deciding {
             history.enter(record, requester);
         }
         Ok(create2)
+    }
+
+    /// Creates the transaction for a request that is no [`DecodedWrite`].
+    fn decide_other<C: Connection>(
+        &mut self,
+        common: &Common<C>,
+        replica: &Replica,
+        context: &RequestContext<'_>,
+        op: OpCode,
+        body: &[u8],
+    ) -> Result<TxnRecord, ErrorCode> {
+        match Request::decode(op, body) {
+            Ok(Request::Reconfig {
+                joining,
+                leaving,
+                new_members,
+                config_id,
+            }) => {
+                let change = Change {
+                    joining: joining.as_deref(),
+                    leaving: leaving.as_deref(),
+                    new_members: new_members.as_deref(),
+                    config_id,
+                };
+                Ok(self.reconfig(&common.config, replica, context, &change))
+            }
+            Ok(Request::CloseSession) => Ok(self.pending.refuse(context, ErrorCode::SessionExpired)),
+            Ok(_) => unreachable!("only writes are decided"),
+            // As in Java ZooKeeper, an undecodable multi produces an error transaction, whereas other undecodable
+            // requests are rejected without a transaction.
+            Err(_) if op == OpCode::Multi => Ok(self.pending.refuse(context, ErrorCode::MarshallingError)),
+            Err(_) => Err(ErrorCode::MarshallingError),
+        }
     }
 
     /// Returns whether `session` could be a live local session on some server, in which case its writes are accepted.
@@ -171,7 +192,9 @@ impl Deciding {
                 }
             }
         }
-        self.decide(common, replica, None, op, request, now).map(|_| ())
+        let write = None;
+        self.decide(common, replica, None, Asked { request, op, write }, now)
+            .map(|_| ())
     }
 
     pub(super) fn refuse<C: Connection>(

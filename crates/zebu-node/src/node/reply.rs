@@ -6,7 +6,7 @@ use zebu_proto::client::{MultiHeader, MultiOp, ReplyHeader, Request};
 use zebu_proto::jute::Write;
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn};
 use zebu_proto::{OpCode, Stat, ValueRef, Xid, Zxid};
-use zebu_tree::Outcome;
+use zebu_tree::{DecodedWrite, Outcome};
 
 use crate::output::Rope;
 use crate::read::encode_multi_error;
@@ -26,6 +26,10 @@ impl Create2Elements {
         let is_create2 = |op: &MultiOp<'_>| matches!(op, MultiOp::Create(create) if create.op == OpCode::Create2);
         let ops = multi.ops.iter().enumerate();
         Self(ops.filter(|(_, op)| is_create2(op)).map(|(at, _)| at).collect())
+    }
+
+    pub(super) fn of_write(write: &DecodedWrite) -> Self {
+        Self(write.create2_elements().collect())
     }
 
     fn contains(&self, at: usize) -> bool {

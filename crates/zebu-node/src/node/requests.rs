@@ -2,12 +2,15 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
+use zebu_tree::DecodedWrite;
 
 use super::clients::Key;
+use super::prepare::Asked;
 use super::refusal::Refusal;
 use super::reply::Create2Elements;
 use super::restore::disturbs_restore;
@@ -26,6 +29,8 @@ pub struct ClientRequests {
     pub ids: Arc<[Id]>,
     /// The requests.
     pub frames: RequestBatch,
+    /// Empty, or the result of [`ClientRequests::decode_writes`]: one entry for each write in `frames`.
+    pub writes: Vec<Option<DecodedWrite>>,
     /// When the requests were read from the socket.
     pub received: Millis,
     /// The same moment in nanoseconds. Only statistics use it.
@@ -40,9 +45,19 @@ impl ClientRequests {
             session: conn.session(),
             ids: conn.ids(),
             frames: RequestFrame::all(bytes).collect(),
+            writes: Vec::new(),
             received,
             received_ns: received.0.saturating_mul(1_000_000),
         }
+    }
+
+    /// Does the work on the writes that need not happen in order, so that a leader or a standalone server finds it done.
+    /// This is optional, and of no use to a learner.
+    pub fn decode_writes(&mut self) {
+        let writes = || self.frames.iter().filter(|frame| OpCode::is_client_write(frame.op));
+        let mut decoded = Vec::with_capacity(writes().count());
+        decoded.extend(writes().map(|frame| DecodedWrite::decode(frame.client_op()?, frame.body)));
+        self.writes = decoded;
     }
 }
 
@@ -180,7 +195,8 @@ impl<C: Connection> Node<C> {
     /// server.)
     ///
     /// If the connection has already closed, returns the number and total size of the discarded requests.
-    pub fn requests(&mut self, replica: &Replica, requests: &ClientRequests, now: Now) -> Abandoned {
+    pub fn requests(&mut self, replica: &Replica, requests: &mut ClientRequests, now: Now) -> Abandoned {
+        let mut writes = core::mem::take(&mut requests.writes).into_iter();
         let ClientRequests {
             conn,
             session,
@@ -188,7 +204,8 @@ impl<C: Connection> Node<C> {
             frames,
             received,
             received_ns,
-        } = requests;
+            ..
+        } = &*requests;
         let Some(key) = self.common.clients.key(*conn) else {
             return Abandoned {
                 requests: frames.len(),
@@ -214,7 +231,8 @@ impl<C: Connection> Node<C> {
                     op: frame.op,
                     body: frame.body,
                 };
-                self.admit_request(replica, requester, ids, &request, now)
+                let write = OpCode::is_client_write(frame.op).then(|| writes.next());
+                self.admit_request(replica, requester, ids, &request, write.flatten().flatten(), now)
             } else {
                 PendingKind::Dropped
             };
@@ -247,6 +265,7 @@ impl<C: Connection> Node<C> {
         requester: Requester,
         ids: &Arc<[Id]>,
         request: &SessionRequest<'_>,
+        write: Option<DecodedWrite>,
         now: Now,
     ) -> PendingKind {
         let op = OpCode::from_i32(request.op).filter(|_| needs_node(request.op, !self.duty.is_alone()));
@@ -272,7 +291,10 @@ impl<C: Connection> Node<C> {
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
             Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester.conn, request),
-            Duty::Deciding(deciding) => deciding.write(common, replica, requester, op, request, now),
+            Duty::Deciding(deciding) => {
+                let asked = Asked { request, op, write };
+                deciding.write(common, replica, requester, asked, now)
+            }
             Duty::Learning(learning) => learning.write(op, request),
         }
     }
@@ -350,5 +372,3 @@ impl<C: Connection> Node<C> {
         abandoned
     }
 }
-
-// Replies to writes.

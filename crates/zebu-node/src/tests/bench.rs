@@ -287,8 +287,8 @@ impl Bench {
             frames.int(request.op.code());
             frames.extend_from_slice(&request.body);
         }
-        let requests = ClientRequests::new(conn, &frames, self.now.mono);
-        self.node.requests(&self.replica, &requests, self.now);
+        let mut requests = ClientRequests::new(conn, &frames, self.now.mono);
+        self.node.requests(&self.replica, &mut requests, self.now);
     }
 
     /// Simulates a log flush: commits and applies all pending transactions, and sends the replies.

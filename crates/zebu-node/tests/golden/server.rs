@@ -230,8 +230,9 @@ impl<'a> Server<'a> {
             let mut frame = Vec::new();
             jute::Write::buffer(&mut frame, Some(payload));
             let now = self.now();
-            let requests = ClientRequests::new(conn, &frame, MONO);
-            self.node.requests(&self.replica, &requests, now);
+            let mut requests = ClientRequests::new(conn, &frame, MONO);
+            requests.decode_writes();
+            self.node.requests(&self.replica, &mut requests, now);
         }
     }
 

@@ -299,12 +299,21 @@ fn decode_create(op: OpCode, reader: &mut Reader<'_>) -> Result<CreateTxn, Decod
 
 fn encode_multi(elements: &[Txn], out: &mut impl Write) {
     out.length(elements.len());
-    let mut body = Vec::new();
     for element in elements {
-        body.clear();
-        element.encode(&mut body);
+        let mut len = Length(0);
+        element.encode(&mut len);
         out.int(element.op().code());
-        out.buffer(Some(&body));
+        out.length(len.0);
+        element.encode(out);
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Length(usize);
+
+impl Write for Length {
+    fn put(&mut self, bytes: &[u8]) {
+        self.0 += bytes.len();
     }
 }
 

@@ -91,7 +91,7 @@ enum Room {
 
 impl Client {
     /// Takes over an accepted connection. Returns `None` if the client has already disconnected.
-    pub(crate) fn new(shared: &Arc<Shared>, accepted: Accepted) -> Option<Self> {
+    pub(crate) fn new(shared: &Arc<Shared>, worker: usize, accepted: Accepted) -> Option<Self> {
         let Accepted {
             socket,
             peer,
@@ -105,7 +105,7 @@ impl Client {
         let secured = secured.map(|secured| *secured);
         let is_on_secure_port = shared.is_secure_port(write_half.local_addr().ok());
         let mut conn = Conn::new(id, peer, shared.clock.mono(), write_half, secured, large);
-        conn.is_on_secure_port = is_on_secure_port;
+        (conn.is_on_secure_port, conn.worker) = (is_on_secure_port, worker);
         let conn = Arc::new(conn);
         shared.clients.conns.lock().insert(id, conn.clone());
         Some(Self {
@@ -223,7 +223,7 @@ impl Client {
         let id = self.conn.id;
         self.incoming.end();
         self.shared.clients.conns.lock().remove(&id);
-        self.shared.queue.push(NodeEvent::Disconnected(id));
+        self.shared.submit(&self.conn, NodeEvent::Disconnected(id));
         drop(place);
     }
 

@@ -86,10 +86,13 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
         read_only: request.read_only,
     };
     conn.outbox.peek().stats.received += 1;
-    shared.queue.push(NodeEvent::Connect {
-        conn: conn.clone(),
-        request,
-    });
+    shared.submit(
+        conn,
+        NodeEvent::Connect {
+            conn: conn.clone(),
+            request,
+        },
+    );
     (4 + len, Flow::Wait)
 }
 

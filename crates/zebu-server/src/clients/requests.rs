@@ -560,14 +560,19 @@ impl Turn<'_> {
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
         self.shared.clients.limits.submit(count, frames.bytes());
-        self.shared.queue.push(NodeEvent::Requests(ClientRequests {
+        let mut requests = ClientRequests {
             conn: self.conn.id(),
             session: self.session,
             ids: self.ids.clone(),
             frames,
+            writes: Vec::new(),
             received: self.now,
             received_ns: self.now_ns,
-        }));
+        };
+        if matches!(self.shared.role(), ServerRole::Standalone | ServerRole::Leader) {
+            requests.decode_writes();
+        }
+        self.shared.submit(self.conn, NodeEvent::Requests(requests));
     }
 }
 

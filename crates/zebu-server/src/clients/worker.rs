@@ -21,10 +21,7 @@ use crate::connection::accepted::{Accepted, DRAIN_TIMEOUT, InTurn};
 use crate::connection::admission::Admission;
 use crate::ops::console::{Console, Entrance};
 use crate::state::shared::Shared;
-use crate::state::thread::guarded;
-
-/// Maximum number of connection threads. More would not help, because the node thread would be the bottleneck.
-const WORKERS_MAX: usize = 8;
+use crate::state::thread::{PanicGuard, guarded};
 
 /// Starts the threads that serve connections. The first one also accepts new connections.
 ///
@@ -35,9 +32,7 @@ pub(crate) fn start(
     console: &Arc<Console>,
     ports: ClientPorts,
 ) -> std::io::Result<Vec<JoinHandle<()>>> {
-    let count = std::thread::available_parallelism()
-        .map_or(1, std::num::NonZero::get)
-        .min(WORKERS_MAX);
+    let count = shared.clients.couriers.count();
     let (senders, receivers): (Vec<_>, Vec<_>) = (0..count).map(|_| unbounded_channel()).unzip();
     let workers = Arc::new(InTurn::new(senders));
     let mut threads = Vec::new();
@@ -95,7 +90,8 @@ pub(crate) fn start(
                 }
                 tokio::spawn(sweeper::run(of_thread.clone(), console));
             }
-            serve(of_thread, receiver).await;
+            tokio::spawn(carry(of_thread.clone(), number));
+            serve(of_thread, number, receiver).await;
         })?);
     }
     Ok(threads)
@@ -142,12 +138,18 @@ fn serving(
     guarded(shared, name, move || runtime.block_on(work))
 }
 
+/// Runs the courier of this thread.
+async fn carry(shared: Arc<Shared>, worker: usize) {
+    let (_guard, clients) = (PanicGuard::new(&shared), &shared.clients);
+    clients.couriers.run(worker, &shared.queue, &clients.limits).await;
+}
+
 /// Serves the connections handed to this thread until the server stops.
-async fn serve(shared: Arc<Shared>, mut accepted: UnboundedReceiver<Accepted>) {
+async fn serve(shared: Arc<Shared>, worker: usize, mut accepted: UnboundedReceiver<Accepted>) {
     let mut end = shared.end();
     let serving = async {
         while let Some(accepted) = accepted.recv().await {
-            let Some(mut client) = Client::new(&shared, accepted) else {
+            let Some(mut client) = Client::new(&shared, worker, accepted) else {
                 continue;
             };
             // Capture only `client` in the task. There is one task per connection, so tasks must stay small.

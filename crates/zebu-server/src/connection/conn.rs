@@ -17,7 +17,7 @@ use zebu_tree::access;
 use crate::base::java_text::Host;
 use crate::connection::accepted::Secured;
 use crate::connection::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
-use crate::connection::outbox::Outbox;
+use crate::connection::outbox::{Flushed, Outbox};
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
 pub(crate) struct Conn {
@@ -25,6 +25,8 @@ pub(crate) struct Conn {
     pub(crate) peer: SocketAddr,
     /// Whether the client connected to the TLS-only port (`secureClientPort`).
     pub(crate) is_on_secure_port: bool,
+    /// The number of the thread that serves the connection.
+    pub(crate) worker: usize,
     pub(crate) opened: Millis,
     pub(crate) established_at: OnceLock<WallMillis>,
     ids: Mutex<Arc<[Id]>>,
@@ -32,7 +34,7 @@ pub(crate) struct Conn {
     /// Whether the client asked to resume an existing session.
     pub(crate) is_renewal: AtomicBool,
     pub(crate) outbox: Outbox,
-    /// TLS state, if the client uses TLS. Only the task that serves the connection locks it.
+    /// TLS state, if the client uses TLS. Only the thread that serves the connection locks it.
     pub(crate) records: Option<Arc<Mutex<Records>>>,
     /// Wakes the task that serves the connection.
     pub(crate) wake: Notify,
@@ -109,6 +111,7 @@ impl Conn {
             id,
             peer,
             is_on_secure_port: false,
+            worker: 0,
             opened,
             established_at: OnceLock::new(),
             ids: Mutex::new(ids.collect()),
@@ -166,6 +169,20 @@ impl Conn {
         let _ = self.established_at.set(now);
         let _ = self.session.set(session.clone());
         self.wake.notify_one();
+    }
+
+    /// Writes what the node has queued, and wakes the connection's task if there is work left for it.
+    pub(crate) fn send_noted(&self, flush: impl FnOnce(&Outbox) -> Flushed) {
+        self.outbox.peek().is_noted = false;
+        let flushed = flush(&self.outbox);
+        if flushed == Flushed::Broken {
+            self.output_failed();
+        }
+        let may_resume = self.is_choked.load(Ordering::Acquire)
+            || self.is_paused.load(Ordering::SeqCst) && self.in_flight.load(Ordering::SeqCst) == 0;
+        if flushed == Flushed::Blocked || may_resume {
+            self.wake.notify_one();
+        }
     }
 
     /// Requests that the connection be closed.

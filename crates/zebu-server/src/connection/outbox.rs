@@ -23,8 +23,8 @@ use crate::telemetry::stats::ConnStats;
 pub(crate) struct Outbox {
     /// The write half of the socket. `None` after [`Outbox::release`].
     socket: RwLock<Option<OwnedWriteHalf>>,
-    /// TLS state for encrypting the output; `None` without TLS. Only the task that serves the connection locks this
-    /// mutex.
+    /// TLS state for encrypting the output; `None` without TLS. Only the thread that serves the connection locks
+    /// this mutex.
     records: Option<Arc<Mutex<Records>>>,
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
@@ -40,7 +40,7 @@ pub(crate) struct Outbox {
 pub(crate) struct Queue {
     pub(crate) rope: Rope,
     pub(crate) stats: ConnStats,
-    /// Whether this connection is on the node thread's list of connections with pending output.
+    /// Whether this connection is on the node's or a courier's list of connections with pending output.
     pub(crate) is_noted: bool,
     /// Whether the connection is closed, so that nothing more will be written.
     pub(crate) is_over: bool,
@@ -306,7 +306,7 @@ impl Outbox {
         }
     }
 
-    /// Writes output until the socket is full. On a TLS connection, only the connection's task may call this.
+    /// Writes output until the socket is full. On a TLS connection, only the connection's thread may call this.
     pub(crate) fn flush(&self, limits: &Limits) -> Flushed {
         let socket = self.socket.read();
         let Some(socket) = socket.as_ref().map(Socket) else {

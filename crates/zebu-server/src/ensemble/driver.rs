@@ -52,8 +52,8 @@ impl Driver for EnsembleDriver {
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
             NodeEvent::Connect { conn, request } => member.connect(out, &conn, &request, now),
-            NodeEvent::Requests(requests) => {
-                member.requests(out, &requests, now);
+            NodeEvent::Requests(mut requests) => {
+                member.requests(out, &mut requests, now);
                 out.host().replies.handled(requests);
             }
             NodeEvent::Disconnected(conn) => member.disconnected(out, conn),

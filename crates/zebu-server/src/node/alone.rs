@@ -1,43 +1,29 @@
 //! The driver of a server without an ensemble.
 
-use zebu_node::{Host, Now, Punctuality, RestoreStep, Stopped};
+use zebu_node::{Now, RestoreStep, Standalone, Stopped};
 use zebu_proto::{Millis, Zxid};
 
+use crate::connection::conn::ConnHandle;
 use crate::node::host::ServerHost;
 use crate::node::node_thread::Driver;
 use crate::state::events::{NodeEvent, ServerNode};
 
 /// Drives the node on a standalone server.
 pub(crate) struct Alone {
-    node: ServerNode,
+    server: Standalone<ConnHandle>,
     host: ServerHost,
-    /// Time of the next check for expired sessions.
-    next_expiry: Millis,
-    punctuality: Punctuality,
 }
 
 impl Alone {
-    pub(crate) fn new(mut node: ServerNode, mut host: ServerHost) -> Self {
-        let now = host.now();
-        let next_expiry = node.deadline(now);
-        host.read(|replica, _| node.close_orphans(replica, now));
-        Self {
-            node,
-            host,
-            next_expiry,
-            punctuality: Punctuality::default(),
-        }
-    }
-
-    /// Returns whether any accepted transactions are still waiting to be logged or applied.
-    fn is_busy(&self) -> bool {
-        self.node.is_logging() || self.node.can_commit()
+    pub(crate) fn new(node: ServerNode, mut host: ServerHost) -> Self {
+        let server = Standalone::new(node, host.shared.config.tick_time_ms.into(), &mut host);
+        Self { server, host }
     }
 }
 
 impl Driver for Alone {
     fn node(&self) -> &ServerNode {
-        &self.node
+        self.server.node()
     }
 
     fn host(&mut self) -> &mut ServerHost {
@@ -45,7 +31,7 @@ impl Driver for Alone {
     }
 
     fn deadline(&self) -> Millis {
-        self.punctuality.postpone(self.next_expiry)
+        self.server.deadline()
     }
 
     fn begin(&mut self) -> Result<(), Stopped> {
@@ -53,26 +39,15 @@ impl Driver for Alone {
     }
 
     fn handle(&mut self, event: NodeEvent, now: Now) -> Result<(), Stopped> {
-        let (node, host) = (&mut self.node, &mut self.host);
+        let Self { server, host } = self;
         match event {
-            NodeEvent::Connect { conn, request } => {
-                host.read(|replica, outputs| node.connect(replica, &conn, &request, now, outputs));
-            }
-            NodeEvent::Requests(requests) => {
-                let abandoned = host.read(|replica, _| node.requests(replica, &requests, now));
-                host.abandoned(abandoned);
+            NodeEvent::Connect { conn, request } => server.connect(host, &conn, &request, now),
+            NodeEvent::Requests(mut requests) => {
+                server.requests(host, &mut requests, now);
                 host.replies.handled(requests);
             }
-            NodeEvent::Disconnected(conn) => {
-                let abandoned = node.disconnected(conn);
-                host.abandoned(abandoned);
-                host.forget_watches(conn);
-            }
-            NodeEvent::Logged(batch) => {
-                if let Some(last) = node.logged(batch) {
-                    node.committed(last);
-                }
-            }
+            NodeEvent::Disconnected(conn) => server.disconnected(host, conn),
+            NodeEvent::Logged(batch) => server.logged(batch),
             // `Peer` events occur only in an ensemble. `Inspect`, `Restore` and `Stop` never get here, because
             // `handle_all` handles them itself.
             NodeEvent::Peer(_) | NodeEvent::Inspect(_) | NodeEvent::Restore(_) | NodeEvent::Stop => {}
@@ -81,27 +56,11 @@ impl Driver for Alone {
     }
 
     fn restore(&mut self, step: RestoreStep, now: Now) -> Option<Zxid> {
-        let node = &mut self.node;
-        self.host.read(|replica, _| node.restore(replica, step, now))
+        self.server.restore(&mut self.host, step, now)
     }
 
     fn turn(&mut self) -> Result<(), Stopped> {
-        let (node, host) = (&mut self.node, &mut self.host);
-        let (due, now) = (self.next_expiry, host.mono());
-        let late_ms = u64::from(host.shared.config.tick_time_ms);
-        if due <= now && self.punctuality.try_begin_check(due, now, late_ms) {
-            // Session timeouts keep running while this thread waits for the disk; otherwise, a slow disk would keep
-            // dead clients' sessions alive forever. However, leave out any time during which the connection threads
-            // were stalled too, because not even a live client could have reached the server then.
-            let waited_ms = std::mem::take(&mut host.disk_wait_ms);
-            node.clients_were_served(host.shared.clients.heartbeat.served_ms(now, waited_ms));
-            self.next_expiry = node.expire(host);
-        }
-        node.commit_alone(host)?;
-        if node.is_portion_due() {
-            self.next_expiry = self.next_expiry.min(host.mono());
-        }
-        Ok(())
+        self.server.turn(&mut self.host)
     }
 
     fn begin_to_end(&mut self) -> Result<(), Stopped> {
@@ -109,7 +68,7 @@ impl Driver for Alone {
     }
 
     fn is_finished(&self, _: bool) -> bool {
-        !self.is_busy()
+        self.server.is_finished()
     }
 
     fn may_snapshot(&self) -> bool {

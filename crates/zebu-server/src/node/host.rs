@@ -12,6 +12,7 @@ use crate::connection::conn::ConnHandle;
 use crate::node::node_times::NodeTimes;
 use crate::node::replies::Replies;
 use crate::node::restore::{RestoreNotice, RestoreSteps};
+use crate::state::events::BYTES_PER_REQUEST;
 use crate::state::leftovers;
 use crate::state::shared::Shared;
 use crate::storage::log_thread::{FlushTime, Log};
@@ -22,6 +23,9 @@ const LOG_TARGET: &str = "zebu_server::node_thread";
 /// Minimum interval between log messages about divergence from the leader's tree. Once the trees diverge, the mismatch
 /// is detected again after every transaction, which would otherwise flood the log.
 const DIVERGENCE_LOG_INTERVAL_MS: u64 = 60_000;
+/// A standalone server's node thread writes a batch itself if the batch and the waiting events together cost at most this
+/// many requests. It could do little during the sync, and passing the batch on and back costs two wake-ups.
+const LOGGED_HERE_MAX: usize = 256;
 
 /// The interface through which the request-processing `Node` reaches the rest of the server: the clients, the tree and
 /// the transaction log.
@@ -39,7 +43,7 @@ pub(crate) struct ServerHost {
     /// How long the node thread has waited for the disk since the last call to `take_disk_time`.
     disk_time: Duration,
     /// How long the node thread has waited for the disk since the last check for expired sessions, in milliseconds.
-    pub(super) disk_wait_ms: u64,
+    disk_wait_ms: u64,
     /// Number of transactions applied since the server started.
     pub(crate) applied_count: u64,
     /// Further divergences from the leader's tree are not logged until this time.
@@ -166,8 +170,17 @@ impl Host for ServerHost {
         result
     }
 
-    /// Writes a batch of transactions to the log. A standalone server with no events waiting writes it on this thread,
-    /// which saves two thread switches. Otherwise, the batch is handed to the log thread, which writes it in parallel.
+    fn waits_for_log(&mut self, batch: &LogBatch) -> bool {
+        !self.log_is_elsewhere && self.shared.queue.work() + batch.byte_len() / BYTES_PER_REQUEST <= LOGGED_HERE_MAX
+    }
+
+    /// Leaves out any time during which the connection threads were stalled too, because not even a live client could
+    /// have reached the server then.
+    fn take_served_ms(&mut self) -> u64 {
+        let waited_ms = std::mem::take(&mut self.disk_wait_ms);
+        self.shared.clients.heartbeat.served_ms(self.mono(), waited_ms)
+    }
+
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
         // Start a new log file if this batch is the first after a snapshot.
         let first = batch.records().next().map(|(zxid, _)| zxid);
@@ -175,9 +188,10 @@ impl Host for ServerHost {
             self.log.roll();
         }
         self.times.log_begins(&self.shared.stats, &batch, self.log_is_elsewhere);
+        let waits = self.waits_for_log(&batch);
         let (disks, bytes) = (&self.shared.storage.disk_room, batch.disk_bytes());
         disks.promise_to_log(bytes);
-        if self.log_is_elsewhere || !self.shared.queue.is_empty() || !disks.takes_batch(bytes) {
+        if !waits || !disks.takes_batch(bytes) {
             self.log.hand_over(batch);
             return Ok(None);
         }

@@ -115,7 +115,7 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     let mut events = Vec::new();
     seat.driver().begin()?;
     while !handle_all(shared, seat.driver(), &mut events)? {
-        let deadline = next_step(seat.driver());
+        let deadline = seat.driver().deadline();
         let since = shared.clock.mono();
         let wait = Duration::from_millis(deadline.since(since));
         seat.asleep_until = deadline;
@@ -135,37 +135,25 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
-/// Returns the time at which the event loop must wake up if no event arrives. If replies are waiting to be written,
-/// returns 0 so that the loop does not sleep.
-fn next_step(driver: &mut impl Driver) -> Millis {
-    match driver.host().replies.has_more() {
-        true => Millis(0),
-        false => driver.deadline(),
-    }
-}
-
 impl<D: Driver> Shortcut for Mutex<Seat<D>> {
-    fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent> {
+    fn try_step(&self) -> bool {
         let Some(mut seat) = self.try_lock() else {
-            return Some(event);
+            return false;
         };
-        // Leave the event to the node thread if that thread is awake. It may have dequeued earlier events that it has
-        // not handled yet, and this event must not overtake them.
-        //
-        // Also leave the event to the node thread if a timer has expired. Queued events must be handled before the
-        // timer, and only the node thread takes events from the queue.
+        // Work that a timer starts can take long, so it is left to the node thread.
         let (shared, until) = (seat.shared.clone(), seat.asleep_until);
-        if seat.has_failed || !shared.queue.is_reader_asleep() || until <= shared.clock.mono() {
-            return Some(event);
+        let mut events = Vec::new();
+        if seat.has_failed || until <= shared.clock.mono() || !shared.queue.take_for_sleeper(&mut events) {
+            return false;
         }
         let _handling = activity::during(Activity::HandleEvents);
         // Set `has_failed` in advance, so that it stays set if `handle_all` panics.
         seat.has_failed = true;
-        seat.has_failed = handle_all(&shared, seat.driver(), &mut vec![event]).is_err();
-        if seat.has_failed || next_step(seat.driver()) < until {
+        seat.has_failed = handle_all(&shared, seat.driver(), &mut events).is_err();
+        if seat.has_failed || seat.driver().deadline() < until {
             shared.queue.wake();
         }
-        None
+        true
     }
 }
 

@@ -1,6 +1,5 @@
 //! Queues the node thread's replies until they are written to the clients' sockets.
 
-use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,7 +13,6 @@ use zebu_tree::Outcome;
 
 use crate::base::clock;
 use crate::connection::conn::ConnHandle;
-use crate::connection::outbox::Flushed;
 use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
 use crate::telemetry::audit::Journal;
@@ -23,19 +21,18 @@ use crate::telemetry::stats::{Reading, Replies as ReplyStats, Run, fine};
 
 const LOG_TARGET: &str = "zebu_server::replies";
 
-/// Maximum number of connections that the node thread writes to after each batch of events. The remaining connections
-/// are served in later iterations of the event loop.
-///
-/// The limit keeps each round of socket writes to a few milliseconds, even if one change triggers watches for 100,000
-/// clients. It equals the maximum number of clients with requests in one batch, so replies can keep pace with requests.
-const WRITTEN_AT_ONCE_MAX: usize = 2048;
+/// Typical size of a reply to a write, and the most requests for whose replies a buffer is allocated in advance.
+const REPLY_BYTES: usize = 128;
+const EXPECTED_REPLIES_MAX: usize = 128;
+/// The node thread itself writes to this many sockets. Waking the threads of so few connections would cost more.
+const WRITTEN_HERE_MAX: usize = 4;
 
 /// Delivers the node thread's replies and watch events to clients. Queues them in each connection's outbox, and tracks
 /// which connections need to be flushed.
 pub(crate) struct Replies {
     shared: Arc<Shared>,
     /// Connections that have output to write.
-    noted: VecDeque<ConnHandle>,
+    noted: Vec<ConnHandle>,
     /// Addresses of clients that were disconnected for not reading their replies. The warnings about them are logged at
     /// the next flush.
     hopeless: Vec<SocketAddr>,
@@ -89,6 +86,8 @@ impl Outputs<ConnHandle> for Replies {
             self.sent_bytes = 0;
             return;
         }
+        let in_flight = || conn.in_flight.load(Ordering::Relaxed).clamp(1, EXPECTED_REPLIES_MAX);
+        queue.rope.expect(|| in_flight() * REPLY_BYTES);
         let before = queue.rope.len();
         let limits = &self.shared.clients.limits;
         let pushed = conn.outbox.push(&mut queue, limits, encode);
@@ -98,7 +97,7 @@ impl Outputs<ConnHandle> for Replies {
         let is_noted = std::mem::replace(&mut queue.is_noted, true);
         drop(queue);
         if !is_noted {
-            self.noted.push_back(conn.clone());
+            self.noted.push(conn.clone());
         }
         self.sent += 1;
         self.sent_bytes = after.saturating_sub(before);
@@ -138,7 +137,7 @@ impl Outputs<ConnHandle> for Replies {
         // Schedule the connection for the next flush, which wakes its task. The task may be waiting until no requests
         // are in flight.
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
-            self.noted.push_back(conn.clone());
+            self.noted.push(conn.clone());
         }
     }
 
@@ -151,7 +150,7 @@ impl Outputs<ConnHandle> for Replies {
         self.shared.stats.sent.add(1);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
-            self.noted.push_back(conn.clone());
+            self.noted.push(conn.clone());
         }
     }
 
@@ -184,7 +183,7 @@ impl Replies {
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         Self {
             shared: shared.clone(),
-            noted: VecDeque::new(),
+            noted: Vec::new(),
             hopeless: Vec::new(),
             now: shared.clock.mono(),
             now_ns: shared.clock.ns(),
@@ -315,8 +314,7 @@ impl Replies {
         self.event_bytes += bytes.saturating_sub(4);
     }
 
-    /// Writes the queued output for a limited number of connections. If a socket does not accept all of it, the task
-    /// that serves the connection writes the rest later.
+    /// Writes the queued output to the sockets, or passes that work to the threads of the connections.
     pub(crate) fn flush(&mut self) {
         if self.slow.has_found() {
             let applied = self.shared.clock.mono();
@@ -344,7 +342,7 @@ impl Replies {
         // woken (see `pause_if_in_flight`).
         conn.in_flight.fetch_sub(count, Ordering::SeqCst);
         if !is_noted {
-            self.noted.push_back(conn);
+            self.noted.push(conn);
         }
     }
 
@@ -378,30 +376,14 @@ impl Replies {
         for peer in self.hopeless.drain(..) {
             tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
         }
-        for at in 0..WRITTEN_AT_ONCE_MAX {
-            // Take connections alternately from the back and the front of the queue. This way, new replies are sent
-            // promptly even if there is a long backlog, and the backlog still shrinks.
-            let next = match at % 2 {
-                0 => self.noted.pop_back(),
-                _ => self.noted.pop_front(),
-            };
-            let Some(conn) = next else { return };
-            conn.outbox.peek().is_noted = false;
-            let flushed = conn.outbox.flush_from_node(&self.shared.clients.limits);
-            if flushed == Flushed::Broken {
-                conn.output_failed();
-            }
-            let may_resume = conn.is_choked.load(Ordering::Acquire)
-                || conn.is_paused.load(Ordering::SeqCst) && conn.in_flight.load(Ordering::SeqCst) == 0;
-            if flushed == Flushed::Blocked || may_resume {
-                conn.wake.notify_one();
-            }
+        let clients = &self.shared.clients;
+        if self.noted.len() <= WRITTEN_HERE_MAX {
+            self.noted
+                .drain(..)
+                .for_each(|conn| conn.send_noted(|outbox| outbox.flush_from_node(&clients.limits)));
+        } else {
+            clients.couriers.hand_over(&mut self.noted);
         }
-    }
-
-    /// Returns whether [`Replies::flush`] has more output to write.
-    pub(crate) fn has_more(&self) -> bool {
-        !self.noted.is_empty()
     }
 }
 

@@ -20,10 +20,12 @@ const CLIENT_WORK_MAX: usize = 2048;
 const KEPT_EVENTS_MAX: usize = 4096;
 /// Large requests take longer to handle, so they count toward `CLIENT_WORK_MAX` by size, at this many bytes per
 /// request. For example, a 640-byte request counts as ten requests.
-const BYTES_PER_REQUEST: usize = 64;
+pub(crate) const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
 const SHORTCUT_TXNS_MAX: usize = 8;
+/// The node thread is woken at once for more requests than this, so that it works while the connection threads read.
+const QUIET_WORK_MAX: usize = 16;
 
 /// This server's [`Node`], which handles sessions and turns write requests into transactions.
 pub(crate) type ServerNode = Node<ConnHandle>;
@@ -74,9 +76,8 @@ impl NodeEvent {
 /// Lets another thread handle an event itself instead of waking the sleeping node thread. The aim is to avoid context
 /// switches. A single write in an ensemble involves a dozen of them, and they account for much of its latency.
 pub(crate) trait Shortcut: Send + Sync {
-    /// Handles the event as the node thread would. If the event cannot be handled on the calling thread, returns it so
-    /// that it can be queued.
-    fn try_handle(&self, event: NodeEvent) -> Option<NodeEvent>;
+    /// Runs one step of the sleeping node thread on the calling thread. Returns `false` if that is not possible now.
+    fn try_step(&self) -> bool;
 }
 
 /// The node thread's event queue. Each read returns all waiting server and ensemble events, but only a limited number
@@ -92,6 +93,8 @@ pub(crate) struct NodeQueue {
 struct Waiting {
     clients: VecDeque<NodeEvent>,
     others: Vec<NodeEvent>,
+    /// The total cost of `clients`, in requests.
+    work: usize,
     /// The thread to wake when an event arrives, or `None` if no thread is waiting. Parking a thread is cheaper than
     /// using a condition variable.
     sleeper: Option<Thread>,
@@ -101,6 +104,32 @@ impl Waiting {
     fn is_empty(&self) -> bool {
         self.clients.is_empty() && self.others.is_empty()
     }
+
+    fn add(&mut self, event: NodeEvent) {
+        match event.client_work() {
+            Some(work) => {
+                self.work += work;
+                self.clients.push_back(event);
+            }
+            None => self.others.push(event),
+        }
+    }
+
+    /// Moves events into `batch`, which must be empty: first all server and ensemble events, then a limited number of
+    /// client events.
+    fn take(&mut self, batch: &mut Vec<NodeEvent>) {
+        std::mem::swap(&mut self.others, batch);
+        let before = self.work;
+        while before - self.work < CLIENT_WORK_MAX
+            && let Some(event) = self.clients.pop_front()
+        {
+            self.work -= event.client_work().unwrap_or(0);
+            batch.push(event);
+        }
+        if self.clients.is_empty() && self.clients.capacity() > KEPT_EVENTS_MAX {
+            self.clients = VecDeque::new();
+        }
+    }
 }
 
 impl NodeQueue {
@@ -109,6 +138,7 @@ impl NodeQueue {
             waiting: Mutex::new(Waiting {
                 clients: VecDeque::new(),
                 others: Vec::new(),
+                work: 0,
                 sleeper: None,
             }),
             shortcut: OnceLock::new(),
@@ -118,29 +148,53 @@ impl NodeQueue {
     /// Adds an event, and wakes the node thread if it is sleeping.
     pub(crate) fn push(&self, event: NodeEvent) {
         let mut waiting = self.waiting.lock();
-        let sleeper = waiting.sleeper.take();
-        match event.client_work() {
-            Some(_) => waiting.clients.push_back(event),
-            None => waiting.others.push(event),
+        waiting.add(event);
+        wake_sleeper(waiting);
+    }
+
+    /// Adds a client's event, and lets the node thread sleep if it has only little work then. Returns whether the node
+    /// thread still sleeps. The caller must then call [`NodeQueue::ring`] soon.
+    #[must_use]
+    pub(crate) fn push_quietly(&self, event: NodeEvent) -> bool {
+        let mut waiting = self.waiting.lock();
+        waiting.add(event);
+        if waiting.work > QUIET_WORK_MAX {
+            wake_sleeper(waiting);
+            return false;
         }
-        drop(waiting);
-        if let Some(sleeper) = sleeper {
-            sleeper.unpark();
+        waiting.sleeper.is_some()
+    }
+
+    /// Wakes the node thread if it sleeps although events are waiting.
+    pub(crate) fn ring(&self) {
+        let waiting = self.waiting.lock();
+        if !waiting.is_empty() {
+            wake_sleeper(waiting);
         }
     }
 
-    /// Handles an event on the calling thread if the event is small and the node thread is asleep; otherwise queues it.
-    /// `txns` is the event's size in transactions. The caller must not hold any locks, because the event's handler may
-    /// need them.
+    /// Like [`NodeQueue::push`], but runs the node's step on the calling thread if the event is small and the node
+    /// thread is asleep. `txns` is the event's size in transactions. The caller must not hold any locks, because the
+    /// step may need them.
     pub(crate) fn push_or_handle(&self, txns: usize, event: NodeEvent) {
-        let shortcut = self.shortcut.get().filter(|_| txns <= SHORTCUT_TXNS_MAX);
-        let unhandled = match shortcut.and_then(Weak::upgrade) {
-            Some(shortcut) => shortcut.try_handle(event),
-            None => Some(event),
-        };
-        if let Some(event) = unhandled {
-            self.push(event);
+        if txns > SHORTCUT_TXNS_MAX {
+            return self.push(event);
         }
+        self.waiting.lock().add(event);
+        let shortcut = self.shortcut.get().and_then(Weak::upgrade);
+        if !shortcut.is_some_and(|shortcut| shortcut.try_step()) {
+            self.ring();
+        }
+    }
+
+    /// Like [`NodeQueue::take`], for a thread that stands in for the sleeping node thread. Returns `false` if the node
+    /// thread is awake: it may have taken earlier events that it has not handled yet.
+    pub(crate) fn take_for_sleeper(&self, batch: &mut Vec<NodeEvent>) -> bool {
+        let mut waiting = self.waiting.lock();
+        if waiting.sleeper.is_some() {
+            waiting.take(batch);
+        }
+        !batch.is_empty()
     }
 
     /// Sets the handler that [`NodeQueue::push_or_handle`] uses to handle events on the calling thread. Only the first
@@ -160,9 +214,9 @@ impl NodeQueue {
         self.waiting.lock().sleeper.is_some()
     }
 
-    /// Returns whether the queue is empty.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.waiting.lock().is_empty()
+    /// Returns the cost of the waiting client events, in requests.
+    pub(crate) fn work(&self) -> usize {
+        self.waiting.lock().work
     }
 
     /// Returns whether client events are waiting.
@@ -186,19 +240,17 @@ impl NodeQueue {
             MutexGuard::unlocked(&mut waiting, || thread::park_timeout(timeout));
             waiting.sleeper = None;
         }
-        std::mem::swap(&mut waiting.others, batch);
-        let mut work = 0;
-        while work < CLIENT_WORK_MAX
-            && let Some(event) = waiting.clients.pop_front()
-        {
-            work += event.client_work().unwrap_or(0);
-            batch.push(event);
-        }
-        if waiting.clients.is_empty() && waiting.clients.capacity() > KEPT_EVENTS_MAX {
-            waiting.clients = VecDeque::new();
-        }
+        waiting.take(batch);
         drop(waiting);
         activity::begin(Activity::HandleEvents);
+    }
+}
+
+fn wake_sleeper(mut waiting: MutexGuard<'_, Waiting>) {
+    let sleeper = waiting.sleeper.take();
+    drop(waiting);
+    if let Some(sleeper) = sleeper {
+        sleeper.unpark();
     }
 }
 
@@ -220,6 +272,7 @@ mod tests {
             session: SessionId::NONE,
             ids: Arc::new([]),
             frames: RequestFrame::all(&frame).collect(),
+            writes: Vec::new(),
             received: Millis(0),
             received_ns: 0,
         })
@@ -255,7 +308,27 @@ mod tests {
             }
         }
         assert_eq!(next, count);
-        assert!(queue.is_empty());
+        assert_eq!(queue.work(), 0);
+    }
+
+    #[test]
+    fn few_requests_leave_the_reader_asleep_until_it_is_rung_and_many_wake_it() {
+        let queue = NodeQueue::new();
+        let fall_asleep = || queue.waiting.lock().sleeper = Some(thread::current());
+        assert!(!queue.push_quietly(requests(0, 0)), "a reader that is awake finds it");
+        assert!(!queue.take_for_sleeper(&mut Vec::new()));
+        fall_asleep();
+        assert!(queue.push_quietly(requests(1, 0)) && queue.is_reader_asleep());
+        queue.ring();
+        assert!(!queue.is_reader_asleep());
+        fall_asleep();
+        let mut batch = Vec::new();
+        assert!(queue.take_for_sleeper(&mut batch));
+        assert_eq!(Vec::from_iter(batch.iter().map(number)), [Some(0), Some(1)]);
+        queue.ring();
+        assert!(queue.is_reader_asleep(), "nothing waits");
+        let quiet = (0..=QUIET_WORK_MAX).filter(|number| queue.push_quietly(requests(*number, 0)));
+        assert_eq!((quiet.count(), queue.is_reader_asleep()), (QUIET_WORK_MAX, false));
     }
 
     #[test]

@@ -27,6 +27,7 @@ use crate::connection::conn::{Conn, ConnHandle};
 use crate::connection::connection_throttle::ConnectionThrottle;
 use crate::connection::limits::Limits;
 use crate::state::applied::Applied;
+use crate::state::couriers::Couriers;
 use crate::state::disk_room::DiskRoom;
 use crate::state::drain::Drain;
 use crate::state::events::{NodeEvent, NodeQueue};
@@ -115,6 +116,7 @@ pub(crate) struct ClientState {
     pub(crate) auth: AuthConfig,
     /// SASL credentials of the users who can authenticate.
     pub(crate) sasl: Option<ServerLogin>,
+    pub(crate) couriers: Couriers,
     pub(crate) drain: Drain,
     pub(crate) heartbeat: Heartbeat,
     pub(crate) long_lists: LongLists,
@@ -216,6 +218,11 @@ impl WatchAccess<ConnHandle> for Watches {
 }
 
 impl Shared {
+    /// Queues an event of a connection for the node. Call this on the connection's thread.
+    pub(crate) fn submit(&self, conn: &Conn, event: NodeEvent) {
+        self.clients.couriers.submit(&self.queue, conn.worker, event);
+    }
+
     #[allow(clippy::too_many_arguments, reason = "one call site")]
     pub(crate) fn new(
         config: Config,
@@ -254,6 +261,7 @@ impl Shared {
             clients: ClientState {
                 auth,
                 sasl,
+                couriers: Couriers::new(),
                 drain: Drain::default(),
                 heartbeat: Heartbeat::default(),
                 long_lists: LongLists::default(),

@@ -8,7 +8,7 @@ mod sessions;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use zebu_proto::{Epoch, OpCode, SessionId, Sid, Xid, Zxid};
+use zebu_proto::{Epoch, ErrorCode, OpCode, SessionId, Sid, Xid, Zxid};
 
 pub(crate) use self::durable::Durable;
 pub(crate) use self::reference::{OPERATOR, closes};
@@ -158,6 +158,23 @@ impl Checker {
         self.is_state(sid, last, state)
     }
 
+    /// A standalone server has started with the transactions up to `last`. They count as committed, and the server will
+    /// use the zxids of all later proposals again.
+    pub(crate) fn restarted_alone(&mut self, sid: Sid, last: Zxid, state: u64) -> Verdict {
+        self.leaders.insert(last.epoch(), sid);
+        let (committed, _) = self.state();
+        if last < committed {
+            return Err(format!(
+                "server {sid} starts at {last}, but {committed} was durable (I3)"
+            ));
+        }
+        self.proposed.split_off(&last.next());
+        self.ending.clear();
+        let found: Vec<Zxid> = self.proposed.range(committed.next()..).map(|(zxid, _)| *zxid).collect();
+        found.into_iter().try_for_each(|zxid| self.commit(zxid))?;
+        self.serves(sid, last, state)
+    }
+
     /// Checks that a leader commits all transactions in order.
     pub(crate) fn committed_by_leader(&mut self, zxid: Zxid) -> Verdict {
         let (last, _) = self.state();
@@ -259,6 +276,11 @@ impl Checker {
             return Err(format!("{answer:?}: nothing is committed there"));
         };
         let is_its = (record.session, record.cxid) == (session, xid);
+        if !is_its && err == ErrorCode::SessionExpired.code() {
+            // While a session ends in portions, its writes are refused without a transaction.
+            self.refused.extend(data.map(<[u8]>::to_vec));
+            return Ok(());
+        }
         let is_said = err == record.err.unwrap_or(0);
         let is_made = path.is_none() || record.created.as_deref() == path;
         let is_written = record.data.is_none() || data.is_none() || record.data.as_deref() == data;

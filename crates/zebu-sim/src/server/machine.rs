@@ -122,6 +122,9 @@ pub(crate) struct Machine {
     pub(crate) accepted: Epoch,
     pub(crate) current: Epoch,
     pub(crate) role: MemberRole,
+    pub(crate) is_standalone: bool,
+    /// How long the protocol code has waited for the log since the last call to `take_served_ms`.
+    waited_ms: u64,
     /// The current leader's epoch while this server is serving clients, otherwise `None`.
     pub(crate) serving: Option<Epoch>,
     /// When this server stopped serving, until it serves again or the end of the hold has been checked.
@@ -182,6 +185,8 @@ impl Machine {
             accepted: own.accepted_epoch,
             current: own.current_epoch,
             role: MemberRole::Looking,
+            is_standalone: false,
+            waited_ms: 0,
             serving: None,
             unserved_since: None,
             port: None,
@@ -198,6 +203,14 @@ impl Machine {
             bug: setup.bug,
             wrong: Wrong::default(),
         }
+    }
+
+    /// Makes this the environment of a standalone server. To the checker, such a server is the leader of epoch 0, which
+    /// proposes what it appends to its log and commits what is durable.
+    pub(crate) const fn stand_alone(&mut self) {
+        (self.is_standalone, self.role) = (true, MemberRole::Leader);
+        (self.serving, self.outbox.epoch) = (Some(Epoch(0)), Some(Epoch(0)));
+        self.replica.set_serving(true);
     }
 
     /// Begins a call into the member.
@@ -278,6 +291,9 @@ impl Machine {
         let flushed = self.flush_log(batch.last_zxid());
         self.stored(flushed)?;
         self.logged = batch.last_zxid().unwrap_or(self.logged);
+        if self.is_standalone {
+            batch.records().for_each(|(zxid, _)| self.step(Step::Committed(zxid)));
+        }
         if let Some(dump) = self.unwritten_snapshot.take_if(|dump| dump.zxid <= self.logged) {
             let written = write_snapshot(&self.store, &dump);
             self.stored(written)?;
@@ -420,6 +436,11 @@ impl Host for Machine {
     }
 
     fn log(&mut self, batch: LogBatch) -> Result<Option<LogBatch>, Stopped> {
+        if self.is_standalone {
+            let txn = Bytes::copy_from_slice;
+            let proposals = batch.records().map(|(zxid, bytes)| Proposal { zxid, txn: txn(bytes) });
+            self.step(Step::Proposed(proposals.collect()));
+        }
         let first = batch.records().next();
         let rolls = first.is_some_and(|(first, _)| self.rolls.take_due(first));
         let log = self.log.as_mut();
@@ -432,8 +453,10 @@ impl Host for Machine {
         self.stored(appended)?;
         self.flushing = Some(batch);
         let is_stalled = self.conditions.stalled_ms > 0;
-        if !is_stalled && self.random.once_in(8) {
+        if !is_stalled && self.random.once_in(if self.is_standalone { 2 } else { 8 }) {
+            let before_ms = self.busy_ms;
             self.take_time(5);
+            self.waited_ms += self.busy_ms - before_ms;
             return self.flush().map(Some);
         }
         if self.bug == Some(Bug::LeaderWaitsForItsDisk) && self.role == MemberRole::Leader {
@@ -443,6 +466,15 @@ impl Host for Machine {
         }
         self.step(Step::Log);
         Ok(None)
+    }
+
+    /// The answer is independent of what `log` then does, because a real server's queue can change in between.
+    fn waits_for_log(&mut self, _: &LogBatch) -> bool {
+        self.random.once_in(2)
+    }
+
+    fn take_served_ms(&mut self) -> u64 {
+        std::mem::take(&mut self.waited_ms)
     }
 
     fn has_room(&self) -> bool {

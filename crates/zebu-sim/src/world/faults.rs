@@ -1,6 +1,5 @@
 //! Random faults in servers, disks, clocks and the network.
 
-use zebu_member::Member;
 use zebu_store::sim_disk::Fault;
 
 use super::*;
@@ -106,7 +105,7 @@ impl World {
         };
         process.ends_by = Some(ends_by);
         self.at(HAND_OVER_MS_MAX, Event::Turn(side));
-        self.act(side, Member::begin_to_end)
+        self.pass(side, Driver::begin_to_end)
     }
 
     pub(super) fn fail_disk_after(&mut self, index: usize, operations: u64, fault: Fault) {

@@ -132,7 +132,7 @@ impl World {
         let own = Standing {
             last: process.tree().last_zxid(),
             state: fingerprint(process.tree()),
-            current: process.member.peer().own().current_epoch,
+            current: process.machine.current,
         };
         match found {
             Ok(found) if *found == own => self.report.starts_for_both += 1,

@@ -7,6 +7,7 @@ use zebu_zab::{ElectionTimes, Faults, Members, PeerConfig, Remedy, Times};
 
 use super::turn::SESSION_MS_MAX;
 use super::*;
+use crate::java::{Refusal, Standing};
 use crate::server::{self, Process, Setup, copy_of};
 
 /// `minSessionTimeout` in the simulated servers.
@@ -94,18 +95,21 @@ impl World {
             random,
             conditions,
             bug: self.plan.bug,
+            is_standalone: self.plan.is_standalone,
             is_java: private.is_java,
             is_interrupted: self.plan.is_mixed,
             acknowledges_early: self.acknowledges_early,
             interrupted: private.interrupted.take_if(|_| !private.is_java),
         };
         match Process::start(&self.servers[index].disk, setup) {
+            Ok(process) if self.plan.is_standalone => self.begin_standalone(index, process, &found),
             Ok(mut process) => {
-                process.member.peer_mut().put_in(self.faults(index));
+                let member = process.driver.member_mut();
+                member.peer_mut().put_in(self.faults(index));
                 if let Some(times) = self.contact_times(index) {
-                    process.member.keep_contact(times);
+                    member.keep_contact(times);
                 }
-                let own = process.member.peer().own();
+                let own = member.peer().own();
                 let server = &mut self.servers[index];
                 server.private.has_lost_log = false;
                 server.was_trusted |= process.machine.is_trusted;
@@ -128,6 +132,19 @@ impl World {
             }
             Err(error) => self.disk_failed(index, &error),
         }
+    }
+
+    /// Checks what a standalone server has found on its disk, and lets it work. `found` is what Java would find there.
+    fn begin_standalone(&mut self, index: usize, process: Process, found: &Result<Standing, Refusal>) -> Outcome<()> {
+        let (last, state) = (process.tree().last_zxid(), fingerprint(process.tree()));
+        let server = &mut self.servers[index];
+        (server.was_trusted, server.process) = (true, Some(process));
+        self.report.starts += 1;
+        let restarted = self.checker.restarted_alone(server.sid, last, state);
+        self.trace(index, || format!("up at {last}"));
+        restarted.map_err(|what| self.violation(what))?;
+        self.check_meaning(index, found)?;
+        self.pass(self.side(index), |_, _| Ok(()))
     }
 
     /// Returns this run's fault injection settings for the servers' protocol code. Some settings inject bugs. Others
@@ -155,7 +172,7 @@ impl World {
     pub(super) fn renew_faults(&mut self, index: usize) {
         let faults = self.faults(index);
         if let Some(process) = &mut self.servers[index].process {
-            process.member.peer_mut().put_in(faults);
+            process.driver.member_mut().peer_mut().put_in(faults);
         }
     }
 

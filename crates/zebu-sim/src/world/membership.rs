@@ -66,7 +66,7 @@ impl World {
             && self.servers.iter().any(|server| {
                 let process = server.process.as_ref();
                 server.kept.borrow().next.is_some()
-                    || process.is_some_and(|process| process.member.peer().members().is_changing())
+                    || process.is_some_and(|process| process.driver.member().peer().members().is_changing())
             })
     }
 
@@ -75,7 +75,8 @@ impl World {
         let leads = |server: &Server| {
             let process = server.process.as_ref().filter(|_| self.is_wanted(server));
             process.is_some_and(|process| {
-                process.member.role() == MemberRole::Leader && !process.member.peer().members().is_changing()
+                process.driver.member().role() == MemberRole::Leader
+                    && !process.driver.member().peer().members().is_changing()
             })
         };
         !self.is_dynamic() || self.servers.iter().any(leads)
@@ -99,7 +100,10 @@ impl World {
     pub(super) fn check_logged_config(&self, index: usize) -> Outcome<()> {
         let server = &self.servers[index];
         let Some(process) = &server.process else { return Ok(()) };
-        let (members, logged) = (process.member.peer().members(), process.tree().config_version());
+        let (members, logged) = (
+            process.driver.member().peer().members(),
+            process.tree().config_version(),
+        );
         // Skip a server that has never been a member. It still has its initial configuration (version 0), and does not
         // vote.
         if members.committed().version != ConfigVersion(0) && members.last_seen().version < logged {
@@ -213,7 +217,7 @@ impl World {
 
     fn is_leading(&self, index: usize) -> bool {
         let process = self.servers[index].process.as_ref();
-        process.is_some_and(|process| process.member.role() == MemberRole::Leader)
+        process.is_some_and(|process| process.driver.member().role() == MemberRole::Leader)
     }
 
     fn change_by_chance(&mut self) -> Change {

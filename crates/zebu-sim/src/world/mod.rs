@@ -15,6 +15,7 @@ mod requests;
 mod room;
 mod script;
 mod sockets;
+mod threads;
 mod turn;
 mod wrong;
 
@@ -41,7 +42,7 @@ use self::room::Room;
 pub use self::script::{Ensemble, Op, Part};
 use self::sockets::{Line, ToServer};
 use crate::checker::{Checker, Durable};
-use crate::server::{Kept, Packet, Process, fingerprint, load};
+use crate::server::{Driver, Kept, Packet, Process, fingerprint, load};
 use crate::socket::ToClient;
 use crate::{Bug, Plan, Report, Violation};
 
@@ -471,13 +472,12 @@ impl World {
             let state = server.process.as_ref().map_or_else(
                 || "down".to_owned(),
                 |process| {
-                    format!(
-                        "{:?} serving {:?} at {} with {}",
-                        process.member.peer().state(),
-                        process.machine.serving,
-                        process.tree().last_zxid(),
-                        membership::describe(process.member.peer().members())
-                    )
+                    let (serving, last) = (process.machine.serving, process.tree().last_zxid());
+                    let Driver::Member(member) = &process.driver else {
+                        return format!("standalone at {last}");
+                    };
+                    let (state, members) = (member.peer().state(), membership::describe(member.peer().members()));
+                    format!("{state:?} serving {serving:?} at {last} with {members}")
                 },
             );
             text += &format!("[{}: {state}] ", server.sid);
@@ -494,7 +494,7 @@ impl World {
             .iter()
             .filter(|server| self.is_wanted(server))
             .map(|server| server.process.as_ref().filter(|process| process.ends_by.is_none()))
-            .map(|process| process.filter(|process| !process.member.is_handing_over()))
+            .map(|process| process.filter(|process| !process.driver.is_handing_over()))
             .map(|process| process.and_then(|process| process.machine.serving));
         epochs
             .next()
@@ -625,7 +625,7 @@ impl World {
                 self.fill_some();
                 Ok(())
             }
-            Event::Measure(server) => self.act(self.side(server), |_, _| Ok(())),
+            Event::Measure(server) => self.pass(self.side(server), |_, _| Ok(())),
         }
     }
 

@@ -90,7 +90,7 @@ impl World {
 
     pub(super) fn dial(&mut self, from: Side, connection: u64, routes: Vec<Route>, tries_left: u32) -> Outcome<()> {
         let still_wants = self.process_of(from).is_some_and(|process| {
-            process.machine.connection == connection && process.member.peer().as_learner().is_some()
+            process.machine.connection == connection && process.driver.member().peer().as_learner().is_some()
         });
         if !still_wants {
             return Ok(());

@@ -148,7 +148,7 @@ impl World {
 
     pub(super) fn leads(&self, index: usize) -> bool {
         let process = self.servers[index].process.as_ref();
-        process.is_some_and(|process| process.member.role() == MemberRole::Leader)
+        process.is_some_and(|process| process.driver.member().role() == MemberRole::Leader)
     }
 
     fn has_leader_with_room(&self) -> bool {

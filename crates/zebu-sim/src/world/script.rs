@@ -142,7 +142,7 @@ impl Ensemble {
         let leads = |world: &World, index: &usize| {
             Some(*index) != except
                 && world.servers[*index].process.as_ref().is_some_and(|process| {
-                    process.machine.serving.is_some() && process.member.peer().as_leader().is_some()
+                    process.machine.serving.is_some() && process.driver.member().peer().as_leader().is_some()
                 })
         };
         self.world.run_until(RECOVERY_MS_MAX, |world| {
@@ -385,7 +385,7 @@ impl Ensemble {
     #[must_use]
     pub fn is_elected(&self, index: usize) -> bool {
         let process = self.world.servers[index].process.as_ref();
-        process.is_some_and(|process| process.member.peer().as_leader().is_some())
+        process.is_some_and(|process| process.driver.member().peer().as_leader().is_some())
     }
 
     /// Sets the answer that the oracle (`oraclePath`) gives to a running server. The answer decides whether the server

@@ -1,12 +1,11 @@
 //! Connections between clients and servers. This module answers reads, as a real server's connection threads do. It
 //! passes all other requests to the server's protocol code.
 
-use zebu_member::Member;
 use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
 use zebu_proto::client::RequestFrame;
 
 use super::*;
-use crate::server::Machine;
+use crate::server::{ClientEvent, Machine};
 use crate::socket::Socket;
 
 /// A connection between a client and a server.
@@ -125,7 +124,9 @@ impl World {
             return Ok(());
         };
         let (side, socket, is_open) = (line.server, line.socket.clone(), line.is_open);
-        if let ToServer::Connect(request) = &said {
+        if let ToServer::Connect(request) = &said
+            && !self.plan.has_queues
+        {
             self.note_end(side, request.session);
         }
         let now = self.now_at(side.server);
@@ -137,43 +138,35 @@ impl World {
                 if let Some(line) = self.lines.get_mut(&conn) {
                     line.is_open = false;
                 }
-                self.act(side, |member, machine| {
-                    member.disconnected(machine, conn);
-                    Ok(())
-                })
+                self.submit(side, |_| Some(ClientEvent::Disconnected(conn)))
             }
             _ if !is_open => Ok(()),
-            ToServer::Connect(request) => self.act(side, |member, machine| {
-                member.connect(machine, &socket, &request, now);
-                Ok(())
-            }),
-            ToServer::Frames(frames) => self.act(side, |member, machine| {
-                receive(member, machine, &socket, &frames, now);
-                Ok(())
-            }),
+            ToServer::Connect(request) => self.submit(side, |_| Some(ClientEvent::Connect(socket, request))),
+            ToServer::Frames(frames) => self.submit(side, |machine| receive(machine, &socket, &frames, now)),
         }
     }
 }
 
 /// Handles a client's requests. A read is answered immediately if no earlier request is in progress. All other requests
-/// are passed to the server's protocol code.
-fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) {
-    let Some(session) = socket.handle() else { return };
+/// are returned, for the server's protocol code.
+fn receive(machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) -> Option<ClientEvent> {
+    let session = socket.handle()?;
     if !session.touch(now.mono) {
         // The session is being closed. Drop its requests; the client will notice when the connection closes.
-        return;
+        return None;
     }
     let ids = socket.ids();
     let mut rest = frames;
     while let Some(frame) = RequestFrame::all(rest).next() {
-        if !socket.is_idle() || needs_node(frame.op, true) {
+        if !socket.is_idle() || needs_node(frame.op, !machine.is_standalone) {
             break;
         }
         if !machine.replica.is_serving() && machine.bug != Some(Bug::HeldReadAnswered) {
             break;
         }
         if !machine.replica.has_lease(session.timeout_ms(), now.mono) {
-            return machine.outbox.end(socket.id());
+            machine.outbox.end(socket.id());
+            return None;
         }
         let reader = Reader {
             conn: socket,
@@ -186,13 +179,12 @@ fn receive(member: &mut Member<Machine>, machine: &mut Machine, socket: &Socket,
             .read(&machine.watches, &reader, frame.xid, frame.op, frame.body, &mut rope);
         machine.outbox.put(socket.id(), rope);
         if after == After::Close {
-            return machine.outbox.end(socket.id());
+            machine.outbox.end(socket.id());
+            return None;
         }
         rest = &rest[frame.whole.len()..];
     }
     let requests = ClientRequests::new(socket, rest, now.mono);
-    if !requests.frames.is_empty() {
-        socket.hands_over(requests.frames.len());
-        member.requests(machine, &requests, now);
-    }
+    socket.hands_over(requests.frames.len());
+    (!requests.frames.is_empty()).then_some(ClientEvent::Requests(requests))
 }

@@ -8,7 +8,7 @@ use zebu_zab::{Leader, LogRead, OwnHistory, Proposal};
 
 use super::*;
 use crate::checker::{OPERATOR, closes};
-use crate::server::{Conditions, Machine, Step, Stop};
+use crate::server::{Conditions, Driver, Machine, Step, Stop};
 
 /// `maxSessionTimeout` in the simulated servers.
 pub(super) const SESSION_MS_MAX: i32 = 600_000;
@@ -65,26 +65,13 @@ impl World {
         self.servers[index].stalled_until.saturating_sub(self.now) + self.impaired.slow_ms(index)
     }
 
-    /// Passes an event to a server's protocol code. The resulting work is done either immediately or after a short
-    /// delay, which lets the server batch several events.
+    /// Like [`World::pass`], for an event that only a member of an ensemble can have.
     pub(super) fn act(
         &mut self,
         side: Side,
         act: impl FnOnce(&mut Member<Machine>, &mut Machine) -> Result<(), Stopped>,
     ) -> Outcome<()> {
-        self.call(side, act)?;
-        let Some(process) = self.process_of(side) else {
-            return Ok(());
-        };
-        if !std::mem::replace(&mut process.is_turn_due, true) {
-            let delay = if self.random.once_in(2) {
-                0
-            } else {
-                self.random.below(4)
-            };
-            self.at(delay, Event::Turn(side));
-        }
-        Ok(())
+        self.pass(side, |driver, machine| act(driver.member_mut(), machine))
     }
 
     /// Lets a server process its input.
@@ -93,20 +80,22 @@ impl World {
             return Ok(());
         };
         process.is_turn_due = false;
+        self.take_portion(side)?;
         if self.has(Bug::LowLeaderGivesUp) {
-            self.call(side, room::give_up)?;
+            self.call(side, |driver, machine| room::give_up(driver.member_mut(), machine))?;
         }
-        self.call(side, Member::turn)?;
+        self.call(side, Driver::turn)?;
         self.check_hold_is_bounded(side)?;
         self.schedule_wake(side)?;
         self.end_if_finished(side);
         Ok(())
     }
 
-    fn call(
+    /// Calls a server's protocol code, and carries out its actions.
+    pub(super) fn call(
         &mut self,
         side: Side,
-        act: impl FnOnce(&mut Member<Machine>, &mut Machine) -> Result<(), Stopped>,
+        act: impl FnOnce(&mut Driver, &mut Machine) -> Result<(), Stopped>,
     ) -> Outcome<()> {
         let index = side.server;
         let conditions = self.conditions(index);
@@ -115,7 +104,7 @@ impl World {
         };
         let machine = &mut process.machine;
         machine.enter(conditions);
-        let done = act(&mut process.member, machine);
+        let done = act(&mut process.driver, machine);
         let (mut steps, busy_ms) = (std::mem::take(&mut machine.steps), machine.busy_ms);
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
         self.crash_in = crash_in;
@@ -165,7 +154,7 @@ impl World {
         let Some(process) = self.process_of(side) else {
             return Ok(());
         };
-        let Millis(deadline) = process.member.deadline();
+        let Millis(deadline) = process.driver.deadline();
         process.restless_turns = match deadline <= now.0 {
             true => process.restless_turns + 1,
             false => 0,
@@ -189,7 +178,7 @@ impl World {
     /// Stops a process that is shutting down, once it has completed all accepted requests.
     fn end_if_finished(&mut self, side: Side) {
         let now = self.now;
-        let is_over = |process: &mut Process| process.ends_by.is_some_and(|by| process.member.is_finished(by <= now));
+        let is_over = |process: &mut Process| process.ends_by.is_some_and(|by| process.is_finished(by <= now));
         if self.process_of(side).is_some_and(is_over) {
             self.restart(side, false);
         }
@@ -357,9 +346,9 @@ impl World {
 
     /// Makes the last appended log batch durable.
     pub(super) fn flush(&mut self, side: Side) -> Outcome<()> {
-        self.act(side, |member, machine| {
+        self.pass(side, |driver, machine| {
             let batch = machine.flush()?;
-            member.logged_batch(machine, batch)
+            driver.logged(machine, batch)
         })
     }
 
@@ -392,7 +381,7 @@ impl World {
         let Some(process) = self.process_of(side) else {
             return Ok(());
         };
-        if !process.member.may_snapshot() {
+        if !process.driver.may_snapshot() {
             return Ok(());
         }
         let taken = match process.is_logged() {
@@ -415,8 +404,9 @@ impl World {
     /// checker would report that reply as a violation.
     pub(super) fn note_end(&mut self, side: Side, session: SessionId) {
         let Some(process) = self.process_of(side) else { return };
-        let node = process.member.node_mut();
-        let Some(epoch) = process.machine.serving.filter(|_| node.role() == NodeRole::Leading) else {
+        let node = process.driver.node_mut();
+        let decides = matches!(node.role(), NodeRole::Leading | NodeRole::Alone);
+        let Some(epoch) = process.machine.serving.filter(|_| decides) else {
             return;
         };
         if node.log_mut().records().any(|(_, txn)| closes(txn, session)) {
@@ -439,8 +429,13 @@ impl World {
         let Some(process) = self.process_of(side) else {
             return Ok(false);
         };
-        let is_ending = process.member.peer().as_leader().is_none_or(Leader::is_handing_over);
-        let (node, replica) = (process.member.node_mut(), &process.machine.replica);
+        let is_ending = process
+            .driver
+            .member()
+            .peer()
+            .as_leader()
+            .is_none_or(Leader::is_handing_over);
+        let (node, replica) = (process.driver.node_mut(), &process.machine.replica);
         if is_ending || node.role() != NodeRole::Leading {
             return Ok(false);
         }

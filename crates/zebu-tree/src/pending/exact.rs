@@ -69,6 +69,7 @@ impl Pending {
                     parent.add_child(zxid, create.parent_cversion)
                 });
                 let mut node = NodeState {
+                    slot: None,
                     stat: StatPersisted {
                         czxid: zxid,
                         mzxid: zxid,
@@ -98,7 +99,7 @@ impl Pending {
             Txn::SetData { path, data, version } => {
                 let node = self.node(tree, path)?;
                 self.change(zxid, path, node, |node| {
-                    node.set_data(context, path, data.as_bytes(), *version)
+                    node.set_data(context, data.len(), digest::prefix(path, data.as_bytes()), *version)
                 });
             }
             Txn::SetAcl { path, acl, version } => {

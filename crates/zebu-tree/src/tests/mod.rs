@@ -54,8 +54,7 @@ impl Bench {
     }
 
     fn apply(&mut self, record: &TxnRecord) -> Outcome {
-        let outcome = self.tree.apply(record, &mut ());
-        self.pending.applied(record.header.zxid);
+        let outcome = self.pending.apply(&mut self.tree, record, &mut ());
         if let Some(digest) = record.digest {
             assert_eq!(digest.tree, self.tree.digest(), "{record:?}");
         }
@@ -111,6 +110,40 @@ fn initial_child_of_the_root_does_not_count_as_created() {
     assert_eq!((stat("/zookeeper").cversion, stat("/zookeeper").num_children), (-2, 2));
     assert_eq!(stat("/zookeeper/config").aversion, -1);
     assert_eq!(tree.node_count(), 4);
+}
+
+#[test]
+fn what_prepare_has_found_does_not_mislead_apply_after_slots_were_reused() {
+    let mut bench = Bench::new(Settings::default());
+    let mut learner = Tree::new(Settings::default());
+    let creates = |path| create(path, CreateMode::Persistent);
+    let rounds = [
+        [creates("/a"), creates("/b"), creates("/b/c")].to_vec(),
+        [
+            set_data("/a", b"one"),
+            delete("/a"),
+            creates("/other"),
+            creates("/a"),
+            set_data("/a", b"two"),
+            delete("/b/c"),
+            delete("/b"),
+            creates("/more"),
+            creates("/b"),
+            creates("/b/c"),
+            creates("/a/d"),
+        ]
+        .to_vec(),
+    ];
+    for requests in rounds {
+        let records: Vec<TxnRecord> = requests.iter().map(|request| bench.prepare(request)).collect();
+        for record in records {
+            assert!(!matches!(record.txn, Txn::Error { .. }), "{record:?}");
+            assert_eq!(bench.apply(&record), learner.apply(&record, &mut ()));
+            assert_eq!(bench.tree.digest(), learner.digest());
+        }
+    }
+    let data = |path| bench.tree.node(path).unwrap().data().as_bytes().to_vec();
+    assert_eq!([data("/a"), data("/other")], [&b"two"[..], b"data"]);
 }
 
 #[test]

@@ -259,8 +259,9 @@ impl Driver {
                 jute::end_frame(&mut frames, start);
             }
         }
-        let requests = ClientRequests::new(&conn, &frames, Millis(self.now_ms));
-        self.node.requests(&self.replica, &requests, now(self.now_ms));
+        let mut requests = ClientRequests::new(&conn, &frames, Millis(self.now_ms));
+        requests.decode_writes();
+        self.node.requests(&self.replica, &mut requests, now(self.now_ms));
     }
 
     fn read(&self, conn: &Conn, xid: Xid, op: i32, body: &[u8]) {

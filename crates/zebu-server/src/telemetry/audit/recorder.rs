@@ -237,6 +237,7 @@ mod tests {
             session,
             ids: ids.clone(),
             frames: RequestFrame::all(&frames).collect(),
+            writes: Vec::new(),
             received: Millis(received),
             received_ns: 0,
         });
