@@ -32,8 +32,10 @@ use zebu_testkit::workspace::Workspace;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 const READY_WITHIN: Duration = Duration::from_secs(90);
-/// Size of each server's disk. Far more than one chaos run needs for its logs and snapshots.
+/// Size of each server's disk, which holds all logs and snapshots of `SECONDS_WITHOUT_PURGES`. A longer run purges them,
+/// and gets a MiB more for every ten seconds, because its tree keeps growing.
 const DISK_MIB: u32 = 128;
+const SECONDS_WITHOUT_PURGES: u64 = 300;
 /// How long clients keep running after the last fault. At least one write must succeed during this time.
 const CALM: Duration = Duration::from_secs(3);
 /// Maximum number of violations of each kind to print. `violations.txt` contains all of them.
@@ -52,10 +54,15 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
     let mut random = Random::new(seed);
     let network = Network::build(programs.len())?;
+    let (mut setup, mut disk_mib) = (setup(), DISK_MIB);
+    if options.seconds > SECONDS_WITHOUT_PURGES {
+        setup.lines.push("autopurge.purgeInterval=1".to_owned());
+        disk_mib += u32::try_from(options.seconds / 10)?;
+    }
     let disks = (1..=programs.len())
-        .map(|sid| Disk::mount(&folder.join(sid.to_string()).join("data"), DISK_MIB))
+        .map(|sid| Disk::mount(&folder.join(sid.to_string()).join("data"), disk_mib))
         .collect::<Result<Vec<_>>>()?;
-    let mut ensemble = Ensemble::prepare(workspace, &folder, &setup(), programs, &network.places()?)?;
+    let mut ensemble = Ensemble::prepare(workspace, &folder, &setup, programs, &network.places()?)?;
     ensemble.start()?;
     ensemble.wait_until_all_serve(READY_WITHIN)?;
     let zebu = workspace.zebu_binary();
