@@ -8,13 +8,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
+use zebu_load::wire::{self, Frame, OP_GET_CHILDREN, Shape, Template};
+use zebu_load::{BenchError, joined};
 
-use crate::BenchError;
-use crate::session::Session;
-use crate::tls::{Channel, Stream};
-use crate::wire::{self, Frame, Shape, Template};
+use crate::open;
 
-const OP_GET_CHILDREN: i32 = 8;
 const OP_SET_WATCHES: i32 = 101;
 /// Number of paths per watch registration request. This makes each request about 500 KB.
 const WATCHES_PER_REQUEST: u64 = 20_000;
@@ -118,7 +116,7 @@ pub fn run(server: SocketAddr, work: &Work, after: Duration, resets_stats: bool)
         let mut stats_before = None;
         let worked = work.run(server, || {
             if resets_stats {
-                stats_before = Some(take_stats(server).map_err(|source| BenchError::Connect { server, source })?);
+                stats_before = Some(take_stats(server).map_err(BenchError::Socket)?);
             }
             has_begun.store(true, Ordering::Release);
             Ok(())
@@ -157,17 +155,8 @@ fn take_stats(server: SocketAddr) -> io::Result<String> {
     }
 }
 
-/// Joins a generator thread and returns its result.
-pub(crate) fn joined<T>(thread: thread::ScopedJoinHandle<'_, Result<T, BenchError>>) -> Result<T, BenchError> {
-    thread.join().unwrap_or_else(|_| {
-        Err(BenchError::Parameters(
-            "a thread of the generator has panicked".to_owned(),
-        ))
-    })
-}
-
 fn stand_by(server: SocketAddr, has_begun: &AtomicBool, is_over: &AtomicBool) -> Result<[Waits; 4], BenchError> {
-    let mut session = Session::open(server)?;
+    let mut session = open(server)?;
     let data = [7; 100];
     session.ensure(&format!("{KEY}0"), &data)?;
     let templates = [
@@ -198,7 +187,7 @@ impl Work {
     fn run(&self, server: SocketAddr, begin: impl FnOnce() -> Result<(), BenchError>) -> Result<Duration, BenchError> {
         match self {
             Self::Watches(count) => {
-                let mut session = Session::open(server)?;
+                let mut session = open(server)?;
                 let mut next = 0;
                 session.pipeline(2, Shape::Empty, None, |out, xid| {
                     let first = next;
@@ -211,26 +200,27 @@ impl Work {
                 Ok(start.elapsed())
             }
             Self::Sessions(count) => {
-                let open = || -> Result<(), BenchError> {
+                let open_some = || -> Result<(), BenchError> {
                     for _ in 0..count / OPENERS {
-                        drop(Session::open(server)?);
+                        drop(open(server)?);
                     }
                     Ok(())
                 };
                 let start = Instant::now();
                 thread::scope(|scope| {
-                    let openers: Vec<_> = (0..OPENERS).map(|_| scope.spawn(open)).collect();
+                    let openers: Vec<_> = (0..OPENERS).map(|_| scope.spawn(open_some)).collect();
                     openers.into_iter().try_for_each(joined)
                 })?;
                 begin()?;
                 Ok(start.elapsed())
             }
             Self::Children(clients, path) => {
-                let sessions: Result<Vec<_>, _> = (0..*clients).map(|_| Session::open(server)).collect();
+                let sessions: Result<Vec<_>, _> = (0..*clients).map(|_| open(server)).collect();
                 begin()?;
                 let start = Instant::now();
-                let streams = sessions?.into_iter().map(|session| session.into_parts().0).collect();
-                list(streams, path).map_err(|source| BenchError::Connect { server, source })?;
+                let sessions = sessions?;
+                let streams = sessions.iter().map(|session| session.channel.socket()).collect();
+                list(streams, path).map_err(BenchError::Socket)?;
                 Ok(start.elapsed())
             }
         }
@@ -251,14 +241,15 @@ fn watches(xid: i32, numbers: std::ops::Range<u64>) -> Vec<u8> {
 ///
 /// A single thread reads the replies round-robin. With one thread per connection, the bystander and the server would
 /// spend most of their time waiting for a CPU.
-fn list(streams: Vec<Stream>, path: &str) -> io::Result<()> {
+fn list(streams: Vec<&TcpStream>, path: &str) -> io::Result<()> {
     let request = Frame::request(1, OP_GET_CHILDREN).buffer(path.as_bytes()).boolean(true);
     let request = request.finish();
     let mut replies = Vec::new();
     for mut stream in streams {
         stream.write_all(&request)?;
+        stream.set_nonblocking(true)?;
         replies.push(ListReply {
-            channel: Channel::new(stream)?,
+            stream,
             length: Vec::new(),
             received: 0,
         });
@@ -283,14 +274,14 @@ fn list(streams: Vec<Stream>, path: &str) -> io::Result<()> {
 }
 
 /// A getChildren reply that is being received. Its contents are discarded.
-struct ListReply {
-    channel: Channel,
+struct ListReply<'a> {
+    stream: &'a TcpStream,
     /// The bytes of the length field received so far.
     length: Vec<u8>,
     received: usize,
 }
 
-impl ListReply {
+impl ListReply<'_> {
     /// Returns the size of the whole frame, once it is known.
     fn expected(&self) -> Option<usize> {
         let length = u32::from_be_bytes(*self.length.first_chunk()?);
@@ -299,9 +290,10 @@ impl ListReply {
 
     /// Reads from the socket once. Returns the number of bytes.
     fn receive(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let count = match self.channel.read(buffer, &mut []) {
+        let count = match self.stream.read(buffer) {
+            Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => 0,
-            read => read?.bytes,
+            read => read?,
         };
         let missing = wire::LENGTH_BYTES - self.length.len();
         self.length.extend(buffer[..count].iter().take(missing));

@@ -4,10 +4,11 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use serde::Serialize;
+use zebu_load::BenchError;
+use zebu_load::session::Session;
+use zebu_load::wire::{self, Frame, Shape, Template};
 
-use crate::BenchError;
-use crate::session::Session;
-use crate::wire::{self, Frame, Shape, Template};
+use crate::open;
 
 /// Parent of the tree.
 const ROOT: &str = "/tree";
@@ -69,7 +70,7 @@ impl Tree {
             ));
         }
         let start = Instant::now();
-        let mut session = Session::open(server)?;
+        let mut session = open(server)?;
         session.ensure(ROOT, b"")?;
         self.create_all(&mut session, &mut (0..self.parents).map(parent), b"")?;
         self.create_all(&mut session, &mut self.leaves(), &data)?;
@@ -83,7 +84,7 @@ impl Tree {
     /// The same errors as [`Session::pipeline`]. Fails at the first znode that is missing or has the wrong data length.
     pub fn check(&self, server: SocketAddr) -> Result<Outcome, BenchError> {
         let start = Instant::now();
-        let mut session = Session::open(server)?;
+        let mut session = open(server)?;
         let mut read = 0;
         for number in 0..self.parents {
             let template = Template::get(&format!("{}/node-", parent(number)), DIGITS);
@@ -116,7 +117,7 @@ impl Tree {
         paths: &mut dyn Iterator<Item = String>,
         data: &[u8],
     ) -> Result<(), BenchError> {
-        session.pipeline(MULTIS_AHEAD, Shape::Creates, None, |out, xid| {
+        session.pipeline(MULTIS_AHEAD, Shape::Multi(wire::OP_CREATE), None, |out, xid| {
             let mut paths = paths.take(self.per_multi).peekable();
             paths.peek()?;
             let multi = paths.fold(Frame::request(xid, wire::OP_MULTI), |frame, path| {

@@ -1,36 +1,29 @@
-//! `zebu-bench`, the command-line interface of the load generator. Each command prints one line of JSON.
+//! `zebu-bench`, which `cargo xtask bench` runs. Each command prints one line of JSON.
 
+use std::error::Error;
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::{Args, Parser, Subcommand};
 
-use zebu_bench::BenchError;
-use zebu_bench::arrivals::Arrivals;
 use zebu_bench::bystander::{self, Work};
 use zebu_bench::fill::Tree;
-use zebu_bench::load::{Extent, Load};
 use zebu_bench::observers::Observers;
-use zebu_bench::probe;
-use zebu_bench::tls::Tls;
-use zebu_bench::workload::{Keys, Mix};
+use zebu_bench::{probe, stand_in};
+use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome};
 
 #[derive(Debug, Parser)]
 #[command(
     version,
-    about = "Load generator for ZooKeeper servers. Prints one line of JSON.",
+    about = "The loads of `cargo xtask bench`. Prints one line of JSON. `zebu bench` is the command for users.",
     after_help = "Examples:
-  Latency of one client that waits for each reply:
-    zebu-bench load --op get --data-bytes 1024
   Throughput of many, with the server's CPU time per operation:
     zebu-bench load --op set --data-bytes 100 --connections 32 --outstanding 100 --server-pid 4711
-  Nine reads for one write, a million operations:
-    zebu-bench load --op mixed:0.9 --connections 8 --outstanding 10 --ops 1000000
   New connections per second with TLS, each with a complete handshake and a new session:
-    zebu-bench arrivals --server 127.0.0.1:2281 --tls-ca ca.pem --tls-client client.pem
+    zebu-bench load --op sessions --connections 32 --server 127.0.0.1:2281 --tls-ca ca.pem --tls-client client.pem
   A million znodes of 100 bytes below 1000 parents; read them back:
     zebu-bench fill && zebu-bench check
   Wait for a server that is starting:
@@ -43,10 +36,10 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Send requests: every connection keeps the same number outstanding, or sends at a fixed rate (--rate).
+    /// Run one load of `zebu bench`, and measure the CPU time of the servers.
     Load(LoadArgs),
-    /// Connect, open a session, close it and disconnect, again and again.
-    Arrivals(ArrivalsArgs),
+    /// Answer requests at once, on a free port of the loopback address. Prints the address, and runs until killed.
+    StandIn,
     /// Create a tree of parents and children with multis.
     Fill(TreeArgs),
     /// Read back every znode of a tree that `fill` made with the same options.
@@ -67,9 +60,9 @@ struct LoadArgs {
     /// Process ids of the servers, separated by commas, to measure their CPU time.
     #[arg(long, value_delimiter = ',')]
     server_pid: Vec<u32>,
-    /// Operation: get, set, create, or mixed:<share of reads> of gets and sets.
+    /// The load, as for `zebu bench`.
     #[arg(long, default_value = "get")]
-    op: Mix,
+    op: Kind,
     /// Number of connections, each with its own session.
     #[arg(long, default_value_t = 1)]
     connections: usize,
@@ -89,47 +82,20 @@ struct LoadArgs {
     #[arg(long, default_value_t = 1000)]
     keys: u64,
     /// Length of the measured part of the run, in seconds.
-    #[arg(long, default_value_t = 10.0, conflicts_with = "ops")]
+    #[arg(long, default_value_t = 10.0)]
     seconds: f64,
     /// Length of the warm-up before the measured part, in seconds.
-    #[arg(long, default_value_t = 2.0, conflicts_with = "ops")]
+    #[arg(long, default_value_t = 2.0)]
     warm_up_seconds: f64,
-    /// Run this many operations instead, and measure all of them.
+    /// Work below /bench, and leave it there.
     #[arg(long)]
-    ops: Option<u64>,
-    #[command(flatten)]
-    tls: TlsArgs,
-}
-
-#[derive(Debug, Args)]
-struct TlsArgs {
+    keep: bool,
     /// Use TLS, and trust servers with a certificate from an authority in this PEM file.
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
     /// PEM file with the certificate of the clients and its private key, for servers that require one.
     #[arg(long, value_name = "FILE", requires = "tls_ca")]
     tls_client: Option<PathBuf>,
-}
-
-#[derive(Debug, Args)]
-struct ArrivalsArgs {
-    /// Address of the server's client port.
-    #[arg(long, default_value = "127.0.0.1:2181")]
-    server: SocketAddr,
-    /// Process ids of the server, separated by commas, to measure its CPU time.
-    #[arg(long, value_delimiter = ',')]
-    server_pid: Vec<u32>,
-    /// Number of clients that connect at the same time.
-    #[arg(long, default_value_t = 32)]
-    clients: usize,
-    /// Length of the measured part of the run, in seconds.
-    #[arg(long, default_value_t = 10.0)]
-    seconds: f64,
-    /// Length of the warm-up before the measured part, in seconds.
-    #[arg(long, default_value_t = 2.0)]
-    warm_up_seconds: f64,
-    #[command(flatten)]
-    tls: TlsArgs,
 }
 
 #[derive(Debug, Args)]
@@ -214,10 +180,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(command: Command) -> Result<serde_json::Value, BenchError> {
+fn run(command: Command) -> Result<serde_json::Value, Box<dyn Error>> {
     match command {
-        Command::Load(args) => Ok(serde_json::json!(args.load()?.run()?)),
-        Command::Arrivals(args) => Ok(serde_json::json!(args.arrivals()?.run()?)),
+        Command::Load(args) => Ok(serde_json::json!(args.run()?)),
+        Command::StandIn => {
+            let listener = TcpListener::bind("127.0.0.1:0")?;
+            writeln!(io::stdout(), "{}", serde_json::json!(listener.local_addr()?))?;
+            stand_in::serve(&listener)?;
+            Ok(serde_json::Value::Null)
+        }
         Command::Fill(args) => Ok(serde_json::json!(args.tree().make(args.server)?)),
         Command::Check(args) => Ok(serde_json::json!(args.tree().check(args.server)?)),
         Command::Bystander(args) => {
@@ -237,48 +208,29 @@ fn run(command: Command) -> Result<serde_json::Value, BenchError> {
 }
 
 impl LoadArgs {
-    fn load(&self) -> Result<Load, BenchError> {
-        let extent = match self.ops {
-            Some(ops) => Extent::Ops(ops),
-            None => Extent::Time {
-                warm_up: seconds(self.warm_up_seconds)?,
-                measured: seconds(self.seconds)?,
-            },
-        };
-        Ok(Load {
-            servers: self.server.clone(),
-            tls: self.tls.read()?,
+    fn run(&self) -> Result<Outcome, Box<dyn Error>> {
+        let tls = |authorities| zebu_bench::tls(authorities, self.tls_client.as_deref());
+        let connector = zebu_bench::connector(&self.server, self.tls_ca.as_deref().map(tls).transpose()?);
+        let area = (!self.keep).then(|| Area::below(connector.clone(), ""));
+        let load = Load {
+            connector,
+            root: area.as_ref().map_or("/bench", Area::path).to_owned(),
             server_pids: self.server_pid.clone(),
+            kind: self.op,
             connections: self.connections,
             outstanding: self.outstanding,
             rate: self.rate,
             threads: self.threads,
-            mix: self.op,
             keys: Keys::new(self.keys, self.data_bytes)?,
-            extent,
-        })
-    }
-}
-
-impl TlsArgs {
-    fn read(&self) -> Result<Option<Tls>, BenchError> {
-        let authorities = self.tls_ca.as_deref();
-        authorities
-            .map(|authorities| Tls::from_files(authorities, self.tls_client.as_deref()))
-            .transpose()
-    }
-}
-
-impl ArrivalsArgs {
-    fn arrivals(&self) -> Result<Arrivals, BenchError> {
-        Ok(Arrivals {
-            server: self.server,
-            tls: self.tls.read()?,
-            server_pids: self.server_pid.clone(),
-            clients: self.clients,
-            warm_up: seconds(self.warm_up_seconds)?,
-            measured: seconds(self.seconds)?,
-        })
+            extent: Extent {
+                warm_up: seconds(self.warm_up_seconds)?,
+                measured: seconds(self.seconds)?,
+                ops_max: u64::MAX,
+            },
+        };
+        let outcome = load.run(&Control::default())?;
+        area.map_or(Ok(()), |area| area.remove(|_| {}))?;
+        Ok(outcome)
     }
 }
 

@@ -9,8 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use serde::Serialize;
-
-use crate::BenchError;
+use zebu_load::BenchError;
 
 const ACK: i32 = 3;
 const PING: i32 = 5;
@@ -58,17 +57,16 @@ impl Observers {
     /// # Errors
     /// If the leader is unreachable, disconnects a stand-in observer that is still reading, or sends its whole tree.
     pub fn run(&self) -> Result<Outcome, BenchError> {
-        let failed = |connection| move |source| BenchError::Socket { connection, source };
         let mut observers = Vec::new();
-        for (index, sid) in (0..self.reading + self.stalled).zip(self.first_sid..) {
-            observers.push(Observer::connect(self.leader, sid, self.zxid).map_err(failed(index))?);
+        for sid in (self.first_sid..).take(self.reading + self.stalled) {
+            observers.push(Observer::connect(self.leader, sid, self.zxid).map_err(BenchError::Socket)?);
         }
         let mut buffer = Vec::new();
         let end = Instant::now() + self.duration;
         while Instant::now() < end {
             for (index, observer) in observers.iter_mut().enumerate() {
                 if index < self.reading || !observer.is_synchronized {
-                    observer.receive(&mut buffer).map_err(failed(index))?;
+                    observer.receive(&mut buffer).map_err(BenchError::Socket)?;
                 }
             }
             thread::sleep(READ_INTERVAL);

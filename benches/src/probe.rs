@@ -5,8 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::BenchError;
-use crate::session::Session;
+use crate::open;
 
 /// Delay between attempts, and hence the resolution of the measured startup time. Two attempts per millisecond cost the
 /// starting server only a few percent of one core.
@@ -28,12 +27,12 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 /// during startup.
 ///
 /// # Errors
-/// [`BenchError::NotServing`] if the server does not open a session within `limit`.
-pub fn until_serving(server: SocketAddr, limit: Duration) -> Result<SystemTime, BenchError> {
+/// If the server does not open a session within `limit`.
+pub fn until_serving(server: SocketAddr, limit: Duration) -> io::Result<SystemTime> {
     let start = Instant::now();
     loop {
         if reports_its_mode(server)
-            && let Ok(session) = Session::open(server)
+            && let Ok(session) = open(server)
         {
             let served_at = SystemTime::now();
             // Ignore errors: the start time has already been measured, and the next command will report a failing
@@ -42,10 +41,8 @@ pub fn until_serving(server: SocketAddr, limit: Duration) -> Result<SystemTime, 
             return Ok(served_at);
         }
         if start.elapsed() >= limit {
-            return Err(BenchError::NotServing {
-                server,
-                seconds: limit.as_secs(),
-            });
+            let text = format!("{server} did not serve within {} s", limit.as_secs());
+            return Err(io::Error::new(io::ErrorKind::TimedOut, text));
         }
         thread::sleep(PAUSE);
     }

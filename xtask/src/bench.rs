@@ -9,10 +9,12 @@
 //! measures three-server ensembles, and [`stalls`] measures worst-case delays in zebu. [`report`] stores and prints the
 //! results. The load generator, `zebu-bench`, is a separate process, so its CPU time is not counted as the server's.
 
+mod chart;
 pub mod ensemble;
 pub mod environment;
 pub mod generator;
 pub mod lives;
+pub mod loads;
 pub mod procfs;
 pub mod report;
 pub mod speed;
@@ -40,11 +42,11 @@ const JAVA_HEAP_MIB: u32 = 1000;
 /// Extent of the measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// About 3 minutes: measures each server once, for a quick check during development
+    /// About 10 minutes: measures each server once, for a quick check during development
     Quick,
-    /// Up to 25 minutes: for figures to record
+    /// About an hour: for figures to record
     Full,
-    /// About 30 minutes: many short pairs, to detect small differences between two builds of zebu
+    /// About an hour: many short pairs, to detect small differences between two builds of zebu
     Fine,
 }
 
@@ -79,6 +81,8 @@ pub enum Part {
     Tls,
     /// Three servers: throughput, latency and CPU time under load
     Ensemble,
+    /// One server and three: writes while each sync of the disk takes 2 ms
+    SlowDisk,
     /// Three servers: how fast an empty follower receives a million znodes
     Transfer,
     /// Three servers: how long writes fail after the loss of the leader
@@ -109,12 +113,18 @@ pub struct Options {
         long,
         value_enum,
         value_delimiter = ',',
-        default_value = "speed,lives,ensemble,transfer,failover"
+        default_value = "speed,lives,ensemble,slow-disk,transfer,failover"
     )]
     parts: Vec<Part>,
     /// Number of pairs of measurements (default: set by the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pairs: Option<u32>,
+    /// Length of each measurement under load, in seconds (default: set by the profile)
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3600))]
+    seconds: Option<u32>,
+    /// Run only the loads whose names contain this text, such as "32 x 100"; may be repeated
+    #[arg(long, value_name = "TEXT")]
+    only: Vec<String>,
     /// How many times to kill each ensemble's leader, and how many times to stop it cleanly (default: from the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     failovers: Option<u32>,
@@ -135,9 +145,10 @@ pub struct Plan {
     pub empty_start_pairs: u32,
     /// How many times to fill each server with a million znodes, and measure its memory use and startup time.
     pub life_pairs: u32,
-    /// How long a newly started server runs each workload before the first measurement, in seconds. This gives the JVM
-    /// time to compile its code.
+    /// How long a newly started JVM runs all workloads together before the first measurement, in seconds.
     pub first_warm_up_seconds: f64,
+    /// Before a workload is measured, a JVM runs it in rounds of this many seconds until its rate stops rising.
+    pub warm_round_seconds: f64,
     /// Duration of the unmeasured warm-up at the start of each load run, in seconds.
     pub warm_up_seconds: f64,
     /// Duration of the measured part of each load run, in seconds.
@@ -158,9 +169,10 @@ impl Plan {
                 speed_pairs: 1,
                 empty_start_pairs: 1,
                 life_pairs: 1,
-                first_warm_up_seconds: 4.0,
-                warm_up_seconds: 1.0,
-                seconds: 5.0,
+                first_warm_up_seconds: 30.0,
+                warm_round_seconds: 2.0,
+                warm_up_seconds: 0.5,
+                seconds: 2.0,
                 steady_seconds: 20,
                 failovers: 3,
                 read_back: false,
@@ -169,9 +181,10 @@ impl Plan {
                 speed_pairs: 5,
                 empty_start_pairs: 5,
                 life_pairs: 3,
-                first_warm_up_seconds: 10.0,
-                warm_up_seconds: 2.0,
-                seconds: 12.0,
+                first_warm_up_seconds: 60.0,
+                warm_round_seconds: 5.0,
+                warm_up_seconds: 0.5,
+                seconds: 5.0,
                 steady_seconds: 60,
                 failovers: 10,
                 read_back: true,
@@ -180,7 +193,8 @@ impl Plan {
                 speed_pairs: 60,
                 empty_start_pairs: 200,
                 life_pairs: 15,
-                first_warm_up_seconds: 1.0,
+                first_warm_up_seconds: 60.0,
+                warm_round_seconds: 5.0,
                 warm_up_seconds: 0.1,
                 seconds: 0.5,
                 steady_seconds: 60,
@@ -193,6 +207,7 @@ impl Plan {
             plan.empty_start_pairs = pairs;
             plan.life_pairs = pairs;
         }
+        plan.seconds = options.seconds.map_or(plan.seconds, f64::from);
         plan.failovers = options.failovers.unwrap_or(plan.failovers);
         plan
     }
@@ -237,6 +252,7 @@ pub struct Bench {
     contender: Product,
     java_heap_mib: u32,
     folder: PathBuf,
+    only: Vec<String>,
 }
 
 impl Bench {
@@ -249,6 +265,11 @@ impl Bench {
 
     fn workspace(&self, seat: Seat) -> &Workspace {
         &self.workspaces[seat.index()]
+    }
+
+    /// Returns whether the load with this name is to be measured.
+    fn selects(&self, load: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|text| load.contains(text))
     }
 
     /// Returns the server's name for progress messages and tables.
@@ -294,11 +315,6 @@ impl Bench {
     }
 
     /// Starts one of the servers in an empty folder and waits until it serves clients.
-    fn start(&self, seat: Seat) -> Result<Server> {
-        self.start_with(seat, &self.config()?)
-    }
-
-    /// Like [`Bench::start`], but with the given configuration.
     fn start_with(&self, seat: Seat, config: &ServerConfig) -> Result<Server> {
         let folder = self.fresh_folder(seat)?;
         Server::start(self.workspace(seat), self.product(seat), &folder, config)
@@ -324,6 +340,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
             Part::Lives => lives::measure(&bench, &mut results)?,
             Part::Tls => tls::measure(&bench, &mut results)?,
             Part::Ensemble => ensemble::measure_load(&bench, &mut results)?,
+            Part::SlowDisk => speed::measure_slow_disk(&bench, &mut results)?,
             Part::Transfer => ensemble::measure_transfers(&bench, &mut results)?,
             Part::Failover => ensemble::measure_failovers(&bench, &mut results)?,
             Part::Stalls => println!("{}", stalls::bystanders(&bench)?),
@@ -347,7 +364,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     println!("{markdown}");
     if options.record || options.profile == Profile::Full {
         let stem = record.write(&workspace.root().join("benches/results"))?;
-        say(&format!("recorded as {stem}.json and {stem}.md below benches/results"));
+        say(&format!("recorded as {stem}.* below benches/results"));
     }
     Ok(true)
 }
@@ -357,8 +374,8 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     let with_tls = options.parts.contains(&Part::Tls);
     let java = match options.java {
         Some(Java::Debian38) => JavaVersion::Debian38,
-        Some(Java::Maven39) => JavaVersion::Maven39,
-        None if with_tls => JavaVersion::Maven39,
+        Some(Java::Maven39) => JavaVersion::Maven396,
+        None if with_tls => JavaVersion::Maven396,
         None => JavaVersion::Debian38,
     };
     // Fail early if the baseline server is missing, because building zebu in release mode takes minutes.
@@ -400,6 +417,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         contender,
         java_heap_mib: options.java_heap_mib,
         folder: workspace.target().join("bench"),
+        only: options.only.clone(),
     })
 }
 

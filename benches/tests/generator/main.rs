@@ -6,6 +6,7 @@
 mod mock_server;
 
 use std::fs;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,29 +16,39 @@ use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
-use zebu_bench::arrivals::Arrivals;
 use zebu_bench::fill::Tree;
-use zebu_bench::load::{Extent, Load, Outcome};
-use zebu_bench::tls::Tls;
-use zebu_bench::workload::Keys;
-use zebu_bench::{BenchError, probe};
+use zebu_bench::{connector, probe, stand_in};
+use zebu_load::{BenchError, Control, Extent, Keys, Load, Outcome};
+use zebu_tls::TlsContext;
 
 use mock_server::{Fault, MockServer};
 
 fn load(server: &MockServer, op: &str, extent: Extent) -> Result<Outcome, BenchError> {
-    of(server, op, extent).run()
+    run(&of(server.address(), op, extent))
 }
 
-fn of(server: &MockServer, op: &str, extent: Extent) -> Load {
+fn run(load: &Load) -> Result<Outcome, BenchError> {
+    load.run(&Control::default())
+}
+
+const fn ops(ops_max: u64) -> Extent {
+    Extent {
+        warm_up: Duration::ZERO,
+        measured: Duration::from_secs(600),
+        ops_max,
+    }
+}
+
+fn of(server: SocketAddr, op: &str, extent: Extent) -> Load {
     Load {
-        servers: vec![server.address()],
-        tls: None,
+        connector: connector(&[server], None),
+        root: "/bench".to_owned(),
         server_pids: vec![std::process::id()],
         connections: 3,
         outstanding: 20,
         rate: None,
         threads: 2,
-        mix: op.parse().unwrap(),
+        kind: op.parse().unwrap(),
         keys: Keys::new(10, 50).unwrap(),
         extent,
     }
@@ -89,8 +100,8 @@ impl Certificates {
         self.folder.path().join(name)
     }
 
-    fn of_client(&self) -> Tls {
-        Tls::from_files(&self.file("ca.pem"), Some(&self.file("client.pem"))).unwrap()
+    fn of_client(&self) -> Arc<TlsContext> {
+        zebu_bench::tls(&self.file("ca.pem"), Some(&self.file("client.pem"))).unwrap()
     }
 }
 
@@ -98,16 +109,15 @@ impl Certificates {
 fn a_bounded_run_sends_exactly_its_operations() {
     for op in ["get", "set", "create", "mixed:0.5"] {
         let server = MockServer::start(Fault::None);
-        let outcome = load(&server, op, Extent::Ops(1000)).unwrap();
+        let outcome = load(&server, op, ops(1000)).unwrap();
         assert_eq!(outcome.ops, 1000, "{op}");
-        assert_eq!(outcome.op, op);
+        assert_eq!(outcome.load, op);
         assert!(outcome.ops_per_second > 0.0);
         assert!(outcome.latency_us.p50 <= outcome.latency_us.max);
         assert!(outcome.server_cpu_us_per_op.is_some());
-        // Setup creates ten keys and their parent. If the run itself creates znodes, each of the three connections also
-        // creates a parent for them.
-        let creates = if op == "create" { 1000 + 3 } else { 0 };
-        assert_eq!(server.creates(), 11 + creates, "{op}");
+        // Setup creates the parent, and in it either ten keys or a parent for each of the three connections.
+        let creates = if op == "create" { 3 + 1000 } else { 10 };
+        assert_eq!(server.creates(), 1 + creates, "{op}");
     }
 }
 
@@ -115,9 +125,9 @@ fn a_bounded_run_sends_exactly_its_operations() {
 fn rate_limited_run_does_not_exceed_its_rate() {
     let server = MockServer::start(Fault::None);
     let at = |rate| {
-        let mut load = of(&server, "set", Extent::Ops(300));
+        let mut load = of(server.address(), "set", ops(300));
         load.rate = Some(rate);
-        load.run()
+        run(&load)
     };
     let outcome = at(2000.0).unwrap();
     assert_eq!(outcome.ops, 300);
@@ -128,14 +138,15 @@ fn rate_limited_run_does_not_exceed_its_rate() {
 #[test]
 fn a_timed_run_counts_only_replies_in_its_window() {
     let server = MockServer::start(Fault::None);
-    let measured = Duration::from_millis(50);
-    let extent = Extent::Time {
+    let measured = Duration::from_millis(500);
+    let extent = Extent {
         warm_up: Duration::from_millis(20),
         measured,
+        ops_max: u64::MAX,
     };
     let outcome = load(&server, "get", extent).unwrap();
     assert!(outcome.ops > 0);
-    assert!((outcome.seconds - 0.05).abs() < 1e-9);
+    assert!((outcome.seconds - 0.5).abs() < 1e-9);
     assert!(
         server.gets() > outcome.ops,
         "replies before and after the window are not counted"
@@ -151,7 +162,7 @@ fn a_wrong_reply_ends_the_run() {
         (Fault::Close, "connection"),
     ] {
         let server = MockServer::start(fault);
-        let error = load(&server, "get", Extent::Ops(1000)).unwrap_err().to_string();
+        let error = load(&server, "get", ops(1000)).unwrap_err().to_string();
         assert!(error.contains(expected), "{fault:?}: {error}");
     }
 }
@@ -178,7 +189,7 @@ fn a_running_server_is_detected_and_a_missing_one_is_an_error() {
     let address = server.address();
     drop(server);
     let error = probe::until_serving(address, Duration::ZERO).unwrap_err();
-    assert!(matches!(error, BenchError::NotServing { .. }), "{error}");
+    assert_eq!(error.kind(), std::io::ErrorKind::TimedOut, "{error}");
 }
 
 #[test]
@@ -188,10 +199,10 @@ fn load_with_tls_is_the_same_as_without() {
     // With 1000 outstanding requests, the replies span many TLS records and several reads, and the requests do not fit
     // into the socket's buffer.
     for op in ["get", "set", "mixed:0.5"] {
-        let mut load = of(&server, op, Extent::Ops(5000));
-        load.tls = Some(certificates.of_client());
+        let mut load = of(server.address(), op, ops(5000));
+        load.connector.config.protection.tls = Some(certificates.of_client());
         load.outstanding = 1000;
-        let outcome = load.run().unwrap();
+        let outcome = run(&load).unwrap();
         assert_eq!(outcome.ops, 5000, "{op}");
         assert!(outcome.tls.unwrap().starts_with("TLSv1_3 "));
     }
@@ -202,9 +213,9 @@ fn faults_are_detected_with_tls() {
     let certificates = Certificates::new();
     for (fault, expected) in [(Fault::WrongXid, "xid"), (Fault::Close, "connection")] {
         let server = MockServer::start_with(fault, Some(certificates.server.clone()));
-        let mut load = of(&server, "get", Extent::Ops(1000));
-        load.tls = Some(certificates.of_client());
-        let error = load.run().unwrap_err().to_string();
+        let mut load = of(server.address(), "get", ops(1000));
+        load.connector.config.protection.tls = Some(certificates.of_client());
+        let error = run(&load).unwrap_err().to_string();
         assert!(error.contains(expected), "{fault:?}: {error}");
     }
 }
@@ -214,32 +225,21 @@ fn clients_connect_with_and_without_tls() {
     let certificates = Certificates::new();
     for tls in [None, Some(certificates.of_client())] {
         let server = MockServer::start_with(Fault::None, tls.is_some().then(|| certificates.server.clone()));
-        let arrivals = Arrivals {
-            server: server.address(),
-            tls,
-            server_pids: vec![std::process::id()],
-            clients: 3,
-            warm_up: Duration::from_millis(10),
-            measured: Duration::from_millis(200),
-        };
-        let outcome = arrivals.run().unwrap();
-        assert!(outcome.arrivals > 0);
-        assert_eq!(outcome.tls.is_some(), arrivals.tls.is_some());
+        let mut arrivals = of(server.address(), "sessions", ops(20));
+        arrivals.connector.config.protection.tls = tls.clone();
+        let outcome = run(&arrivals).unwrap();
+        assert_eq!(outcome.ops, 20);
+        assert_eq!(outcome.tls.is_some(), tls.is_some());
         assert!(outcome.latency_us.p50 > 0.0);
     }
 }
 
 #[test]
-fn unusable_certificates_are_named() {
-    let certificates = Certificates::new();
-    fs::write(certificates.file("empty.pem"), "").unwrap();
-    let refused = |authorities: &str, client: Option<&str>| {
-        let client = client.map(|name| certificates.file(name));
-        let result = Tls::from_files(&certificates.file(authorities), client.as_deref());
-        result.unwrap_err().to_string()
-    };
-    assert!(refused("empty.pem", None).contains("empty.pem: the file contains no certificate"));
-    assert!(refused("missing.pem", None).contains("missing.pem"));
-    let without_key = refused("ca.pem", Some("ca.pem"));
-    assert!(without_key.contains("ca.pem"), "{without_key}");
+fn the_stand_in_answers_every_pipelined_load() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    std::thread::spawn(move || stand_in::serve(&listener));
+    for op in ["get", "set", "create", "multi", "mixed"] {
+        assert_eq!(run(&of(address, op, ops(1000))).unwrap().ops, 1000, "{op}");
+    }
 }

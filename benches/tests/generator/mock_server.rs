@@ -106,6 +106,7 @@ fn serve(stream: &mut (impl Read + Write), counts: &Counts, fault: Fault) -> Opt
     }
     read_payload(stream, length)?;
     let mut granted = vec![0; 37];
+    granted[6] = 100; // a timeout of 25.6 s
     granted[15] = 1; // session id 1
     granted[19] = 16; // length of the password
     send(stream, &granted)?;

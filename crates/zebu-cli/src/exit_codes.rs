@@ -116,6 +116,7 @@ mod tests {
             let _ = writeln!(page, "| {} | {} | {} |", code.code(), code.meaning(), code.remedy());
         }
         page.push_str(&table("backup", crate::backup::CODES));
+        page.push_str(&table("bench", &crate::bench::CODES));
         page.push_str(&table("check-config", &check_config::CODES));
         page.push_str(&table("doctor", &doctor::CODES));
         page.push_str(&table("health", &health::CODES));

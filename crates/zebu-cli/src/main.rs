@@ -3,6 +3,7 @@
 mod activity;
 mod allocator;
 mod backup;
+mod bench;
 mod check_config;
 mod date;
 mod doctor;
@@ -62,6 +63,7 @@ enum Command {
     Past(past::Command),
     #[command(flatten)]
     Scripting(scripting::Command),
+    Bench(bench::Bench),
     Inspect(inspect::Inspect),
     Purge(purge::Purge),
     Word(status::Word),
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
         Command::Backup(command) => command.run(),
         Command::Past(command) => command.run(),
         Command::Scripting(command) => command.run(),
+        Command::Bench(command) => command.run(),
         Command::Inspect(command) => command.run(),
         Command::Purge(command) => command.run(),
         Command::Word(command) => command.run(),

@@ -123,6 +123,12 @@ impl Channel {
         self.sender.close();
     }
 
+    /// Returns the socket and the TLS state. The TLS state is `None` while a handle from [`Channel::sender`] exists.
+    pub(crate) fn into_parts(self) -> (TcpStream, Option<Records>) {
+        let Sender { socket, records } = self.sender;
+        (socket, records.and_then(Arc::into_inner).map(Mutex::into_inner))
+    }
+
     /// Decrypts the first `bytes` of `wire`.
     fn decrypt(&mut self, bytes: usize) -> io::Result<()> {
         if let Some(records) = &self.sender.records {

@@ -30,5 +30,5 @@ pub use error::{ClientError, Loss};
 pub use frozen::FrozenTree;
 pub use protection::{Login, Protection, ServerPrincipals};
 pub use servers::{Server, Servers, ServersError};
-pub use session::{ClientConfig, End, Event, SessionState, Ticket};
+pub use session::{BareSession, ClientConfig, End, Event, SessionState, Ticket};
 pub use watches::Removed;

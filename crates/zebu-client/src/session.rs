@@ -5,6 +5,7 @@
 //! a request and writes the request, so requests are sent in the order of their xids. Threads hold `state` only
 //! briefly. Event handlers are called without any lock.
 
+mod bare;
 mod login;
 mod ticket;
 
@@ -28,6 +29,7 @@ use crate::frame::FrameReader;
 use crate::protection::Protection;
 use crate::servers::Server;
 use crate::watches::{Removed, WatchKind, Watches};
+pub use bare::BareSession;
 use ticket::Answer;
 pub(crate) use ticket::Reply;
 pub use ticket::Ticket;
@@ -410,6 +412,13 @@ impl Session {
     }
 
     fn connect_to(&self, server: &Server) -> Result<Connection, AttemptError> {
+        let (mut connection, response) = self.open(server)?;
+        self.establish(&mut connection, &response, |error| Loss::io(server.to_string(), error))?;
+        Ok(connection)
+    }
+
+    /// Connects, opens or resumes the session, and logs in by SASL.
+    fn open(&self, server: &Server) -> Result<(Connection, ConnectResponse), AttemptError> {
         let io = |error| Loss::io(server.to_string(), error);
         // Like the Java client, give each server an equal share of the session timeout to accept the connection.
         let share = self.config.timeout / u32::try_from(self.config.servers.len()).unwrap_or(u32::MAX);
@@ -425,8 +434,7 @@ impl Session {
         if let Some(login) = &self.config.protection.login {
             self.log_in(login, server, &mut connection)?;
         }
-        self.establish(&mut connection, &response, io)?;
-        Ok(connection)
+        Ok((connection, response))
     }
 
     /// Sends the connect request and waits for the response.

@@ -75,6 +75,16 @@ impl Records {
         }
     }
 
+    /// Returns the TLS version and the cipher suite, for people to read.
+    #[must_use]
+    pub fn negotiated(&self) -> Option<String> {
+        let (version, suite) = (
+            self.connection.protocol_version()?,
+            self.connection.negotiated_cipher_suite()?,
+        );
+        Some(format!("{version:?} {:?}", suite.suite()))
+    }
+
     /// Returns whether the peer has signalled the end of its data.
     #[must_use]
     pub const fn has_ended(&self) -> bool {

@@ -12,38 +12,16 @@ use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Member, Place, Setup};
 use zebu_testkit::java::JavaOptions;
 
-use super::generator::{Target, Workload};
+use super::generator::Target;
+use super::loads::{self, Workload};
 use super::procfs::{received_bytes, settle};
 use super::report::{Better, Results};
-use super::{Bench, Seat, say, speed};
+use super::speed::Pair;
+use super::{Bench, Seat, say};
 
 const SERVERS: u16 = 3;
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
-
-const WORKLOADS: [Workload; 3] = [
-    Workload {
-        name: "three servers, set 100 B, 1 x 1",
-        op: "set",
-        data_bytes: 100,
-        connections: 1,
-        outstanding: 1,
-    },
-    Workload {
-        name: "three servers, get 1 KB, 32 x 100",
-        op: "get",
-        data_bytes: 1024,
-        connections: 32,
-        outstanding: 100,
-    },
-    Workload {
-        name: "three servers, set 100 B, 32 x 100",
-        op: "set",
-        data_bytes: 100,
-        connections: 32,
-        outstanding: 100,
-    },
-];
 
 /// How the leader is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -142,13 +120,35 @@ fn pids(ensemble: &Ensemble) -> Vec<u32> {
 
 /// Runs every workload against each of the two ensembles in turn.
 pub(super) fn measure_load(bench: &Bench, results: &mut Results) -> Result<()> {
-    let (mut baseline, _) = start(bench, Seat::Baseline)?;
-    let (mut contender, _) = start(bench, Seat::Contender)?;
+    compare(bench, "three servers", &[], &loads::PLAIN, results)
+}
+
+/// Runs the given workloads against two ensembles whose servers get these environment variables.
+pub(super) fn compare(
+    bench: &Bench,
+    setting: &str,
+    environment: &[(String, String)],
+    workloads: &[Workload],
+    results: &mut Results,
+) -> Result<()> {
+    let setup = Setup {
+        environment: environment.to_vec(),
+        ..setup(bench)
+    };
+    let (mut baseline, _) = start_with(bench, Seat::Baseline, &setup)?;
+    let (mut contender, _) = start_with(bench, Seat::Contender, &setup)?;
     let targets = [&baseline, &contender].map(|ensemble| Target {
         addresses: ensemble.members().iter().map(Member::client).collect(),
         pids: pids(ensemble),
     });
-    speed::compare(bench, &bench.generator, &targets, &WORKLOADS, results)?;
+    let pair = Pair {
+        bench,
+        generator: &bench.generator,
+        setting,
+        targets,
+        stand_in: None,
+    };
+    pair.compare(workloads, results)?;
     baseline.stop(STOPS_WITHIN)?;
     contender.stop(STOPS_WITHIN)
 }

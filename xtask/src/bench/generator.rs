@@ -1,5 +1,7 @@
 //! Runs the load generator `zebu-bench` as a separate process.
 
+use std::fmt;
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -9,24 +11,11 @@ use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
+use super::loads::Workload;
+
 /// Time limit for a server to start serving clients. A Java server takes about ten seconds to load a million znodes
 /// from its log; the limit also allows for slow machines.
 const SERVING_WITHIN_SECONDS: u32 = 120;
-
-/// A load pattern to benchmark.
-#[derive(Clone, Copy, Debug)]
-pub struct Workload {
-    /// Name shown in the results table.
-    pub name: &'static str,
-    /// Operation: `get` or `set`.
-    pub op: &'static str,
-    /// Size of each znode's data, in bytes.
-    pub data_bytes: u32,
-    /// Number of connections.
-    pub connections: u32,
-    /// Number of outstanding requests per connection.
-    pub outstanding: u32,
-}
 
 /// A server or an ensemble to measure.
 #[derive(Clone, Debug)]
@@ -60,19 +49,41 @@ pub struct Outcome {
     pub tls: Option<String>,
 }
 
-/// Results of a run in which clients repeatedly reconnect.
-#[derive(Clone, Debug, Deserialize)]
-pub struct Arrivals {
-    /// New sessions per second.
-    pub arrivals_per_second: f64,
-    /// Time for a client to connect and open a session.
-    pub latency_us: Latency,
-    /// Server CPU time per session, in microseconds.
-    pub server_cpu_us_per_arrival: f64,
-    /// Load generator CPU time per session, in microseconds.
-    pub generator_cpu_us_per_arrival: f64,
-    /// TLS version and cipher suite. `None` without TLS.
-    pub tls: Option<String>,
+impl fmt::Display for Outcome {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{:.0} ops/s, p50 {:.0} us, p99 {:.0} us, CPU us/op: server {:.2}, generator {:.2}, {}",
+            self.ops_per_second,
+            self.latency_us.p50,
+            self.latency_us.p99,
+            self.server_cpu_us_per_op,
+            self.generator_cpu_us_per_op,
+            self.tls.as_deref().unwrap_or("plain text"),
+        )
+    }
+}
+
+/// A process that answers every request at once. Dropping this value ends it.
+#[derive(Debug)]
+pub struct StandIn {
+    child: Child,
+    address: SocketAddr,
+}
+
+impl StandIn {
+    /// Returns the target for [`Generator::ceiling`].
+    pub fn target(&self) -> Target {
+        Target::one(self.address, self.child.id())
+    }
+}
+
+impl Drop for StandIn {
+    fn drop(&mut self) {
+        // Both fail only if the process has already ended.
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
 }
 
 /// Latencies in microseconds.
@@ -105,7 +116,7 @@ impl Generator {
         }
     }
 
-    /// Returns a generator that uses TLS for [`Generator::load`] and [`Generator::arrivals`]. The folder must contain
+    /// Returns a generator that uses TLS for [`Generator::load`]. The folder must contain
     /// the CA certificate (`ca.pem`) and the generator's own certificate and key (`client.pem`).
     #[must_use]
     pub fn with_tls(&self, certificates: &Path) -> Self {
@@ -121,7 +132,33 @@ impl Generator {
     /// # Errors
     /// When the generator stops because of a lost connection or a wrong reply.
     pub fn load(&self, workload: &Workload, target: &Target, warm_up_seconds: f64, seconds: f64) -> Result<Outcome> {
-        let mut command = self.timed("load", target, warm_up_seconds, seconds);
+        run(&mut self.workload(workload, target, warm_up_seconds, seconds))
+    }
+
+    /// Starts the stand-in.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn stand_in(&self) -> Result<StandIn> {
+        let mut command = Command::new(&self.binary);
+        command.arg("stand-in").stdin(Stdio::null()).stdout(Stdio::piped());
+        let mut child = command.spawn().context("cannot start the stand-in")?;
+        let mut line = String::new();
+        BufReader::new(child.stdout.take().context("the stand-in has no output")?).read_line(&mut line)?;
+        let address = parse(line.as_bytes())?;
+        Ok(StandIn { child, address })
+    }
+
+    /// Runs one workload against the stand-in, which has no nodes to remove afterwards.
+    ///
+    /// # Errors
+    /// See [`Generator::load`].
+    pub fn ceiling(&self, workload: &Workload, stand_in: &Target, seconds: f64) -> Result<Outcome> {
+        run(self.workload(workload, stand_in, 0.1, seconds).arg("--keep"))
+    }
+
+    fn workload(&self, workload: &Workload, target: &Target, warm_up_seconds: f64, seconds: f64) -> Command {
+        let mut command = self.timed(target, warm_up_seconds, seconds);
         command.args(["--op", workload.op]);
         for (option, value) in [
             ("--data-bytes", workload.data_bytes),
@@ -130,15 +167,7 @@ impl Generator {
         ] {
             command.arg(option).arg(value.to_string());
         }
-        run(&mut command)
-    }
-
-    /// Runs 32 clients that repeatedly connect, open a session and close it.
-    ///
-    /// # Errors
-    /// When a client fails to open a session.
-    pub fn arrivals(&self, target: &Target, warm_up_seconds: f64, seconds: f64) -> Result<Arrivals> {
-        run(&mut self.timed("arrivals", target, warm_up_seconds, seconds))
+        command
     }
 
     /// Sends 100-byte writes at a fixed rate over eight connections.
@@ -146,9 +175,9 @@ impl Generator {
     /// # Errors
     /// See [`Generator::load`].
     pub fn steady(&self, target: &Target, rate: u32, warm_up_seconds: f64, seconds: f64) -> Result<Outcome> {
-        let mut command = self.timed("load", target, warm_up_seconds, seconds);
+        let mut command = self.timed(target, warm_up_seconds, seconds);
         command.args(["--op", "set", "--connections", "8", "--outstanding", "1000"]);
-        run(command.args(["--rate", &rate.to_string()]))
+        run(command.args(["--keep", "--rate", &rate.to_string()]))
     }
 
     /// Runs the workload `work` on a server, and measures the latency that an unrelated client sees during the workload
@@ -179,8 +208,8 @@ impl Generator {
     }
 
     /// Returns a command that warms up, and then measures `target` for a fixed time.
-    fn timed(&self, name: &str, target: &Target, warm_up_seconds: f64, seconds: f64) -> Command {
-        let mut command = self.command(name, &join(&target.addresses));
+    fn timed(&self, target: &Target, warm_up_seconds: f64, seconds: f64) -> Command {
+        let mut command = self.command("load", &join(&target.addresses));
         command.args(["--server-pid", &join(&target.pids)]);
         command.args(["--warm-up-seconds", &warm_up_seconds.to_string()]);
         command.args(["--seconds", &seconds.to_string()]);

@@ -67,6 +67,12 @@ impl Results {
         self.rows.is_empty()
     }
 
+    /// Returns the median ratio of a metric, if it was measured.
+    pub fn ratio(&self, group: &str, (name, ..): Metric) -> Option<f64> {
+        let row = self.rows.iter().find(|row| row.group == group && row.name == name)?;
+        row.clone().complete().median_ratio
+    }
+
     /// Adds a measurement. For each metric, one server's n-th value is paired with the other server's n-th value.
     pub fn add(&mut self, seat: Seat, group: &str, (name, unit, better): Metric, value: f64) {
         let place = match self.rows.iter().position(|row| row.group == group && row.name == name) {
@@ -160,7 +166,7 @@ impl Record {
         text
     }
 
-    /// Writes the Markdown table and the JSON to `folder`. Returns the base name shared by the two files.
+    /// Writes the Markdown table, the JSON and the chart to `folder`. Returns the base name shared by the files.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -178,7 +184,8 @@ impl Record {
             "rows": self.rows(),
         });
         let json = serde_json::to_string_pretty(&json).context("cannot encode the figures")? + "\n";
-        for (ending, content) in [("json", json), ("md", self.markdown())] {
+        let chart = super::chart::svg(self).map(|svg| ("svg", svg));
+        for (ending, content) in [("json", json), ("md", self.markdown())].into_iter().chain(chart) {
             let path = folder.join(format!("{stem}.{ending}"));
             fs::write(&path, content).with_context(|| format!("cannot write {}", path.display()))?;
         }
@@ -234,7 +241,7 @@ pub fn spread(values: &[f64]) -> String {
 }
 
 /// Formats a value, using fewer decimal places for larger values: 1.23, 12.3, 123.
-fn short(value: f64) -> String {
+pub(super) fn short(value: f64) -> String {
     match value.abs() {
         size if size >= 100.0 => format!("{value:.0}"),
         size if size >= 10.0 => format!("{value:.1}"),

@@ -2,106 +2,192 @@
 //!
 //! Both servers keep running throughout, so the JVM stays warm. One server idles while the other is measured.
 
-use anyhow::Result;
+use std::process::Command;
 
-use super::generator::{Generator, Target, Workload};
+use anyhow::{Context as _, Result, bail};
+
+use zebu_testkit::server::Product;
+
+use super::generator::{Generator, Outcome, Target};
+use super::loads::{self, Workload};
 use super::procfs::settle;
-use super::report::{Better, Results};
-use super::{Bench, Seat, say};
+use super::report::{Better, Metric, Results};
+use super::{Bench, Seat, ensemble, say};
 
-/// Workloads with one request in flight measure latency; those with 3200 in flight measure throughput.
-const WORKLOADS: [Workload; 4] = [
-    Workload {
-        name: "get 1 KB, 1 x 1",
-        op: "get",
-        data_bytes: 1024,
-        connections: 1,
-        outstanding: 1,
-    },
-    Workload {
-        name: "set 100 B, 1 x 1",
-        op: "set",
-        data_bytes: 100,
-        connections: 1,
-        outstanding: 1,
-    },
-    Workload {
-        name: "get 1 KB, 32 x 100",
-        op: "get",
-        data_bytes: 1024,
-        connections: 32,
-        outstanding: 100,
-    },
-    Workload {
-        name: "set 100 B, 32 x 100",
-        op: "set",
-        data_bytes: 100,
-        connections: 32,
-        outstanding: 100,
-    },
-];
+pub(super) const THROUGHPUT: Metric = ("throughput", "ops/s", Better::Higher);
+/// The stand-in takes the contender's place in this row, so the ratio is the highest that any server could reach.
+pub(super) const CEILING: Metric = ("throughput with the stand-in as contender", "ops/s", Better::Higher);
 
-/// Runs every workload against each of the two servers in turn.
+/// A JVM counts as warm once a round of load is no faster than this many times the best round before it.
+const STILL_RISING: f64 = 1.03;
+const WARM_ROUNDS_MAX: u32 = 12;
+
+/// Two running servers or ensembles, and the way to put them under load.
+pub(super) struct Pair<'a> {
+    pub bench: &'a Bench,
+    pub generator: &'a Generator,
+    /// What the results put before the name of each load, such as `three servers`.
+    pub setting: &'a str,
+    /// The baseline and the contender.
+    pub targets: [Target; 2],
+    pub stand_in: Option<Target>,
+}
+
+/// Runs every workload against each of two single servers in turn, and against the stand-in.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
 pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
-    let mut baseline = bench.start(Seat::Baseline)?;
-    let mut contender = bench.start(Seat::Contender)?;
-    let targets = [&mut baseline, &mut contender].map(|server| Target::one(server.address(), server.process().pid()));
-    compare(bench, &bench.generator, &targets, &WORKLOADS, results)?;
+    let stand_in = bench.generator.stand_in()?;
+    alone(
+        bench,
+        "one server",
+        &[],
+        Some(stand_in.target()),
+        &loads::PLAIN,
+        results,
+    )
+}
+
+/// Measures writes to one server and to three, while each sync takes 2 ms.
+///
+/// # Errors
+/// When there is no C compiler, or a server fails or sends a wrong reply.
+pub fn measure_slow_disk(bench: &Bench, results: &mut Results) -> Result<()> {
+    std::fs::create_dir_all(&bench.folder).with_context(|| format!("cannot make {}", bench.folder.display()))?;
+    let library = bench.folder.join("slow_sync.so");
+    let mut cc = Command::new("cc");
+    cc.args(["-shared", "-fPIC", "-O1", "-Wall", "-Wextra", "-Werror", "-o"])
+        .arg(&library)
+        .arg(bench.workspace(Seat::Contender).root().join("benches/slow_sync.c"));
+    if !cc.status().context("cannot start cc")?.success() {
+        bail!("cannot compile benches/slow_sync.c");
+    }
+    let preload = [("LD_PRELOAD".to_owned(), library.display().to_string())];
+    alone(
+        bench,
+        "one server, slow disk",
+        &preload,
+        None,
+        &loads::SLOW_DISK,
+        results,
+    )?;
+    ensemble::compare(bench, "three servers, slow disk", &preload, &loads::SLOW_DISK, results)
+}
+
+fn alone(
+    bench: &Bench,
+    setting: &str,
+    environment: &[(String, String)],
+    stand_in: Option<Target>,
+    workloads: &[Workload],
+    results: &mut Results,
+) -> Result<()> {
+    let start = |seat| {
+        let mut config = bench.config()?;
+        config.environment.extend_from_slice(environment);
+        bench.start_with(seat, &config)
+    };
+    let (mut baseline, mut contender) = (start(Seat::Baseline)?, start(Seat::Contender)?);
+    let pair = Pair {
+        bench,
+        generator: &bench.generator,
+        setting,
+        targets: [&mut baseline, &mut contender].map(|server| Target::one(server.address(), server.process().pid())),
+        stand_in,
+    };
+    pair.compare(workloads, results)?;
     baseline.stop()?;
     contender.stop()?;
     Ok(())
 }
 
-/// Runs the given workloads against two running servers or ensembles. The first one is the baseline.
-///
-/// # Errors
-/// When a server fails or sends a wrong reply.
-pub(super) fn compare(
-    bench: &Bench,
-    generator: &Generator,
-    targets: &[Target; 2],
-    workloads: &[Workload],
-    results: &mut Results,
-) -> Result<()> {
-    let plan = bench.plan;
-    let pids: Vec<u32> = targets.iter().flat_map(|target| target.pids.clone()).collect();
-    say("warming up");
-    for target in targets {
-        for workload in workloads {
-            generator.load(workload, target, 0.0, plan.first_warm_up_seconds)?;
-        }
-    }
-    for workload in workloads {
-        for pair in 0..plan.speed_pairs {
-            for seat in Seat::order(pair) {
-                settle(&pids)?;
-                let outcome = generator.load(workload, &targets[seat.index()], plan.warm_up_seconds, plan.seconds)?;
-                say(&format!(
-                    "{}, pair {}, {}: {:.0} ops/s, p50 {:.0} us, p99 {:.0} us, CPU us/op: server {:.2}, generator {:.2}, {}",
-                    workload.name,
-                    pair + 1,
-                    bench.name(seat),
-                    outcome.ops_per_second,
-                    outcome.latency_us.p50,
-                    outcome.latency_us.p99,
-                    outcome.server_cpu_us_per_op,
-                    outcome.generator_cpu_us_per_op,
-                    outcome.tls.as_deref().unwrap_or("plain text"),
-                ));
-                let mut add = |name, unit, better, value| results.add(seat, workload.name, (name, unit, better), value);
-                add("throughput", "ops/s", Better::Higher, outcome.ops_per_second);
-                add("latency p50", "us", Better::Lower, outcome.latency_us.p50);
-                add("latency p99", "us", Better::Lower, outcome.latency_us.p99);
-                add("latency p99.9", "us", Better::Lower, outcome.latency_us.p99_9);
-                add("latency max", "us", Better::Lower, outcome.latency_us.max);
-                let (server_us, generator_us) = (outcome.server_cpu_us_per_op, outcome.generator_cpu_us_per_op);
-                add("server CPU per operation", "us", Better::Lower, server_us);
-                add("generator CPU per operation", "us", Better::Neither, generator_us);
+impl Pair<'_> {
+    /// Runs those of the given workloads that the command line selects.
+    ///
+    /// # Errors
+    /// When a server fails or sends a wrong reply.
+    pub(super) fn compare(&self, workloads: &[Workload], results: &mut Results) -> Result<()> {
+        let plan = self.bench.plan;
+        let group = |workload: &Workload| format!("{}, {workload}", self.setting);
+        let workloads = Vec::from_iter(workloads.iter().filter(|workload| self.bench.selects(&group(workload))));
+        say(&format!("{}: warming up", self.setting));
+        for seat in Seat::order(0).into_iter().filter(|seat| self.is_java(*seat)) {
+            for workload in &workloads {
+                let seconds = plan.first_warm_up_seconds / workloads.len() as f64;
+                self.generator.load(workload, self.target(seat), 0.0, seconds)?;
             }
         }
+        let pids: Vec<u32> = self.targets.iter().flat_map(|target| target.pids.clone()).collect();
+        for workload in workloads {
+            let group = group(workload);
+            for seat in Seat::order(0).into_iter().filter(|seat| self.is_java(*seat)) {
+                self.warm(seat, workload)?;
+            }
+            for pair in 0..plan.speed_pairs {
+                let run = |name: &str, target| -> Result<Outcome> {
+                    settle(&pids)?;
+                    let outcome = self
+                        .generator
+                        .load(workload, target, plan.warm_up_seconds, plan.seconds)?;
+                    say(&format!("{group}, pair {}, {name}: {outcome}", pair + 1));
+                    Ok(outcome)
+                };
+                for seat in Seat::order(pair) {
+                    let outcome = run(&self.bench.name(seat), self.target(seat))?;
+                    note(results, seat, &group, &outcome);
+                    if let (Seat::Baseline, Some(stand_in), true) = (seat, &self.stand_in, workload.has_ceiling()) {
+                        let ceiling = self.generator.ceiling(workload, stand_in, plan.seconds.min(1.0))?;
+                        results.add(Seat::Baseline, &group, CEILING, outcome.ops_per_second);
+                        results.add(Seat::Contender, &group, CEILING, ceiling.ops_per_second);
+                    }
+                }
+            }
+        }
+        Ok(())
     }
-    Ok(())
+
+    fn target(&self, seat: Seat) -> &Target {
+        &self.targets[seat.index()]
+    }
+
+    fn is_java(&self, seat: Seat) -> bool {
+        self.bench.product(seat) != Product::Zebu
+    }
+
+    /// Runs a workload until its rate stops rising. A JVM compiles its code while it runs, and competes with the load for
+    /// the processors meanwhile, so a short warm-up would flatter zebu by a factor of two or more.
+    fn warm(&self, seat: Seat, workload: &Workload) -> Result<()> {
+        let (mut best, seconds) = (0.0, self.bench.plan.warm_round_seconds);
+        for _ in 0..WARM_ROUNDS_MAX {
+            let rate = self
+                .generator
+                .load(workload, self.target(seat), 0.0, seconds)?
+                .ops_per_second;
+            if rate <= best * STILL_RISING {
+                return Ok(());
+            }
+            best = rate;
+        }
+        say(&format!("note: the rate of {workload} is still rising"));
+        Ok(())
+    }
+}
+
+fn note(results: &mut Results, seat: Seat, group: &str, outcome: &Outcome) {
+    results.add(seat, group, THROUGHPUT, outcome.ops_per_second);
+    for (name, better, micros) in [
+        ("latency p50", Better::Lower, outcome.latency_us.p50),
+        ("latency p99", Better::Lower, outcome.latency_us.p99),
+        ("latency p99.9", Better::Lower, outcome.latency_us.p99_9),
+        ("latency max", Better::Lower, outcome.latency_us.max),
+        ("server CPU per operation", Better::Lower, outcome.server_cpu_us_per_op),
+        (
+            "generator CPU per operation",
+            Better::Neither,
+            outcome.generator_cpu_us_per_op,
+        ),
+    ] {
+        results.add(seat, group, (name, "us", better), micros);
+    }
 }

@@ -20,6 +20,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("zebu-http", &["zebu-tls"]),
     ("zebu-testkit", &["zebu-tls"]),
     ("zebu-client", &["zebu-proto", "zebu-tls", "zebu-sasl"]),
+    ("zebu-load", &["zebu-proto", "zebu-tls", "zebu-client"]),
     (
         "zebu-config",
         &["zebu-proto", "zebu-tree", "zebu-store", "zebu-tls", "zebu-sasl"],
@@ -66,6 +67,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "zebu-tree",
             "zebu-backup",
             "zebu-client",
+            "zebu-load",
             "zebu-server",
         ],
     ),
@@ -81,7 +83,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "zebu-recovery",
         ],
     ),
-    ("zebu-bench", &[]),
+    ("zebu-bench", &["zebu-tls", "zebu-client", "zebu-load"]),
     ("zebu-examples", &["zebu-server"]),
     (
         "zebu-fuzz-targets",

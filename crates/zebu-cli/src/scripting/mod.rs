@@ -2,7 +2,7 @@
 
 mod guard;
 pub(crate) mod lock;
-mod processes;
+pub(crate) mod processes;
 pub(crate) mod watch;
 
 use std::ffi::OsString;
@@ -72,7 +72,7 @@ impl Script {
 }
 
 /// Prints a message of the command `name`. Standard output belongs to the program.
-fn say(name: &str, text: impl Display) {
+pub(crate) fn say(name: &str, text: impl Display) {
     let line = visible_text(&format!("zebu {name}: {text}\n"));
     // Ignore errors: the program must be supervised even if nobody reads the messages.
     let _ = io::stderr().write_all(line.as_bytes());

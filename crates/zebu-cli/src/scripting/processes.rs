@@ -19,7 +19,7 @@ pub(super) const NOT_FOUND: (u8, &str) = (127, "the command was not found");
 /// Time between SIGTERM and SIGKILL, unless a lease ends sooner.
 pub(super) const GRACE: Duration = Duration::from_secs(2);
 /// The signals with which users and service managers end a program.
-pub(super) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
+pub(crate) const ENDING: [Signal; 4] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM];
 
 /// Starts a program. `words` is not empty.
 pub(super) fn spawn(words: &[OsString], prepare: impl FnOnce(&mut Command) -> &mut Command) -> Result<Child, Failure> {
@@ -52,14 +52,14 @@ pub(super) fn code(status: ExitStatus) -> u8 {
 
 /// Who has sent a signal.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// A key on the terminal, which signals the whole process group.
     Keyboard,
     Other,
 }
 
 /// Calls `handle` on another thread for each of the `signals`. Under `nohup`, SIGHUP stays ignored.
-pub(super) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + Send + 'static) -> Result<(), Failure> {
+pub(crate) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + Send + 'static) -> Result<(), Failure> {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status
         .lines()

@@ -4,6 +4,7 @@
 
 mod activity;
 mod backup;
+mod bench;
 mod check_config;
 mod descriptors;
 mod doctor;

@@ -11,18 +11,18 @@ use crate::serving::{PATIENCE, Serving, end_of, serve, signal, terminate};
 const STUBBORN: &str = "trap '' TERM; (sleep 100 &); echo $PPID; sleep 100";
 
 /// Builds a command for the server from words that are separated by spaces.
-fn zebu(server: &Serving, line: &str) -> Command {
+pub(crate) fn zebu(server: &Serving, line: &str) -> Command {
     let mut words = line.split(' ');
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
     command.args(words.next()).args(["-s", &server.address()]).args(words);
     command
 }
 
-fn code(server: &Serving, line: &str) -> i32 {
+pub(crate) fn code(server: &Serving, line: &str) -> i32 {
     zebu(server, line).output().unwrap().status.code().unwrap()
 }
 
-fn output(server: &Serving, line: &str) -> String {
+pub(crate) fn output(server: &Serving, line: &str) -> String {
     let output = zebu(server, line).output().unwrap();
     assert!(output.status.success(), "{line}: {output:?}");
     String::from_utf8(output.stdout).unwrap().trim().to_owned()

@@ -137,6 +137,7 @@ pub struct Member {
     folder: PathBuf,
     workspace: Workspace,
     java: JavaOptions,
+    environment: Vec<(String, String)>,
     process: Option<Process>,
     is_paused: bool,
 }
@@ -166,6 +167,7 @@ impl Member {
             folder: folder.to_path_buf(),
             workspace: workspace.clone(),
             java: setup.java.clone(),
+            environment: setup.environment.clone(),
             process: None,
             is_paused: false,
         })
@@ -239,7 +241,7 @@ impl Member {
         if let Some(pid) = self.place.namespace_pid {
             command = entering(pid, &command);
         }
-        command.current_dir(&self.folder);
+        command.current_dir(&self.folder).envs(self.environment.iter().cloned());
         Ok(command)
     }
 

@@ -50,6 +50,8 @@ pub struct Setup {
     pub founders: Option<usize>,
     /// System properties, passed with `-D` to zebu and to Java. The heap size and JVM flags apply to Java only.
     pub java: JavaOptions,
+    /// Extra environment variables.
+    pub environment: Vec<(String, String)>,
 }
 
 impl Default for Setup {
@@ -64,6 +66,7 @@ impl Default for Setup {
             lines_of: BTreeMap::new(),
             observers: BTreeSet::new(),
             founders: None,
+            environment: Vec::new(),
             java: JavaOptions {
                 heap_mib: Some(256),
                 ..JavaOptions::default()

@@ -15,7 +15,7 @@ const TICK_MICROS: u64 = 10_000;
 ///
 /// # Errors
 /// [`BenchError::Proc`] if the process does not exist.
-pub fn process_micros(pid: u32) -> Result<u64, BenchError> {
+fn process_micros(pid: u32) -> Result<u64, BenchError> {
     let path = format!("/proc/{pid}/stat");
     let broken = |source| BenchError::Proc {
         path: path.clone(),
@@ -34,12 +34,17 @@ pub fn process_micros(pid: u32) -> Result<u64, BenchError> {
 ///
 /// # Errors
 /// [`BenchError::Proc`] if a process does not exist.
-pub fn total_micros(pids: &[u32]) -> Result<Option<u64>, BenchError> {
+pub(crate) fn total_micros(pids: &[u32]) -> Result<Option<u64>, BenchError> {
     if pids.is_empty() {
         return Ok(None);
     }
     let each = pids.iter().map(|pid| process_micros(*pid));
     each.sum::<Result<u64, _>>().map(Some)
+}
+
+/// Returns the CPU time of this process in microseconds, or `None` on a system without `/proc`.
+pub(crate) fn own_micros() -> Option<u64> {
+    process_micros(std::process::id()).ok()
 }
 
 /// Returns the sum of utime and stime, which are fields 14 and 15. Field 2 is the program's name in parentheses, and

@@ -1,20 +1,35 @@
 //! Encodes the few client protocol records the generator needs, and checks replies.
 //!
 //! All integers are big endian. Frames, strings and buffers each consist of an `int32` length and that many bytes. The
-//! records follow the protocol's definitions (`zookeeper.jute`: ConnectRequest, RequestHeader, ReplyHeader,
+//! records follow the protocol's definitions (`zookeeper.jute`: RequestHeader, ReplyHeader,
 //! MultiHeader, CreateRequest, GetDataRequest, SetDataRequest, Stat).
+
+use zebu_proto::ErrorCode;
 
 /// Request type of `create` (RequestHeader.type).
 pub const OP_CREATE: i32 = 1;
+/// Request type of `delete`.
+pub const OP_DELETE: i32 = 2;
+/// Request type of `exists`.
+pub const OP_EXISTS: i32 = 3;
 /// Request type of `getData`.
 pub const OP_GET_DATA: i32 = 4;
 /// Request type of `setData`.
 pub const OP_SET_DATA: i32 = 5;
+/// Request type of `getChildren`.
+pub const OP_GET_CHILDREN: i32 = 8;
+/// Request type of `sync`.
+pub const OP_SYNC: i32 = 9;
 /// Request type of `multi`.
 pub const OP_MULTI: i32 = 14;
 /// Request type of `closeSession`.
 pub const OP_CLOSE_SESSION: i32 = -11;
 
+/// The xid of a watch event.
+pub const XID_EVENT: i32 = -1;
+
+/// Error code NoNode (ReplyHeader.err).
+pub const ERR_NO_NODE: i32 = -101;
 /// Error code NodeExists (ReplyHeader.err).
 pub const ERR_NODE_EXISTS: i32 = -110;
 
@@ -26,8 +41,6 @@ pub const REPLY_HEADER_BYTES: usize = 16;
 pub const STAT_BYTES: usize = 68;
 /// Length of a MultiHeader: int type, boolean done, int err.
 const MULTI_HEADER_BYTES: usize = 9;
-/// Length of a ConnectResponse, including its 16-byte password and the read-only flag.
-pub const CONNECT_RESPONSE_BYTES: usize = 37;
 /// Maximum accepted frame length. No valid reply is longer: servers limit requests to 1 MiB by default, and a read
 /// cannot return more data than was written.
 pub const FRAME_BYTES_MAX: usize = 2 << 20;
@@ -41,7 +54,7 @@ const XID_AT: usize = LENGTH_BYTES;
 pub enum ReplyError {
     /// The xid does not belong to the oldest outstanding request. A server must reply to the requests of a connection
     /// in order.
-    #[error("got xid {got}, expected {expected}")]
+    #[error("wrong reply: got xid {got}, expected {expected}")]
     Xid {
         /// The xid of the oldest outstanding request.
         expected: i32,
@@ -49,7 +62,7 @@ pub enum ReplyError {
         got: i32,
     },
     /// The server refused the operation.
-    #[error("error code {code} for xid {xid}")]
+    #[error("the server refused a request with error code {code}{}", name_of(*code))]
     Refused {
         /// The request's xid.
         xid: i32,
@@ -57,7 +70,7 @@ pub enum ReplyError {
         code: i32,
     },
     /// The zxid in the header is lower than in the previous reply.
-    #[error("zxid {got:#x} after {before:#x}")]
+    #[error("wrong reply: zxid {got:#x} after {before:#x}")]
     ZxidWentBack {
         /// The zxid of the previous reply.
         before: i64,
@@ -65,7 +78,7 @@ pub enum ReplyError {
         got: i64,
     },
     /// The frame is too short, too long, or the wrong length for a reply to this operation.
-    #[error("got a frame of {got} bytes, expected {expected} (xid {xid})")]
+    #[error("wrong reply: got a frame of {got} bytes, expected {expected} (xid {xid})")]
     Size {
         /// The request's xid, or 0 if the frame is too short to contain one.
         xid: i32,
@@ -75,7 +88,7 @@ pub enum ReplyError {
         got: usize,
     },
     /// A read returned a different amount of data than was written.
-    #[error("got {got} bytes of data, expected {expected} (xid {xid})")]
+    #[error("wrong reply: got {got} bytes of data, expected {expected} (xid {xid})")]
     DataLength {
         /// The request's xid.
         xid: i32,
@@ -84,9 +97,10 @@ pub enum ReplyError {
         /// Length of the data in the reply.
         got: i32,
     },
-    /// The server refused to open a session.
-    #[error("the server refused the session")]
-    NoSession,
+}
+
+fn name_of(code: i32) -> String {
+    ErrorCode::from_i32(code).map_or_else(String::new, |code| format!(" ({code:?})"))
 }
 
 /// A request frame being written.
@@ -96,16 +110,10 @@ pub struct Frame {
 }
 
 impl Frame {
-    /// Creates a frame without a request header, as used by the handshake.
-    fn bare() -> Self {
-        Self {
-            bytes: vec![0; LENGTH_BYTES],
-        }
-    }
-
     /// Creates a frame that starts with RequestHeader{xid, type}.
     pub fn request(xid: i32, op: i32) -> Self {
-        Self::bare().int(xid).int(op)
+        let bytes = vec![0; LENGTH_BYTES];
+        Self { bytes }.int(xid).int(op)
     }
 
     /// Appends an int.
@@ -139,13 +147,18 @@ impl Frame {
 
     /// Appends a CreateRequest for a persistent znode. The ACL grants everyone all permissions.
     pub fn create_body(self, path: &str, data: &[u8]) -> Self {
+        self.create_with(path, data, 0)
+    }
+
+    /// Like [`Frame::create_body`], with these flags.
+    pub fn create_with(self, path: &str, data: &[u8], flags: i32) -> Self {
         self.buffer(path.as_bytes())
             .buffer(data)
             .int(1) // one ACL entry
             .int(31) // all five permissions
             .buffer(b"world")
             .buffer(b"anyone")
-            .int(0) // flags: persistent
+            .int(flags)
     }
 
     /// Appends MultiHeader{op, done = false, err = -1}, which precedes each request in a multi.
@@ -179,44 +192,13 @@ impl Frame {
     }
 }
 
-/// Returns a ConnectRequest for a new session. `timeout_ms` is the requested session timeout.
-pub fn connect_request(timeout_ms: i32) -> Vec<u8> {
-    Frame::bare()
-        .int(0)
-        .long(0)
-        .int(timeout_ms)
-        .long(0)
-        .buffer(&[0; 16])
-        .boolean(false)
-        .finish()
-}
-
-/// Reads the session id from the payload of a ConnectResponse.
-///
-/// # Errors
-/// [`ReplyError::Size`] if the payload does not have the length of a ConnectResponse, and [`ReplyError::NoSession`] if
-/// the server refused to open a session.
-pub fn session_id(payload: &[u8]) -> Result<i64, ReplyError> {
-    if payload.len() != CONNECT_RESPONSE_BYTES {
-        return Err(ReplyError::Size {
-            xid: 0,
-            expected: CONNECT_RESPONSE_BYTES,
-            got: payload.len(),
-        });
-    }
-    match long_at(payload, 8) {
-        0 => Err(ReplyError::NoSession),
-        id => Ok(id),
-    }
-}
-
-/// A prepared request frame. Only the xid and a decimal number in the path differ between requests.
+/// A prepared request frame. Only the xid and a decimal number in each path differ between requests.
 ///
 /// The number has a fixed offset and width, so creating a request takes only a copy and a few stores.
 #[derive(Debug, Clone)]
 pub struct Template {
     bytes: Vec<u8>,
-    number_at: usize,
+    numbers_at: Vec<usize>,
     number_digits: usize,
 }
 
@@ -231,7 +213,7 @@ impl Template {
             .finish();
         Self {
             bytes,
-            number_at,
+            numbers_at: vec![number_at],
             number_digits,
         }
     }
@@ -247,7 +229,26 @@ impl Template {
             .finish();
         Self {
             bytes,
-            number_at,
+            numbers_at: vec![number_at],
+            number_digits,
+        }
+    }
+
+    /// Creates a template for a multi of `count` requests like that of [`Template::set`].
+    pub fn sets(count: usize, prefix: &str, number_digits: usize, data: &[u8]) -> Self {
+        let (mut frame, mut numbers_at) = (Frame::request(0, OP_MULTI), Vec::new());
+        let path = numbered(prefix, 0, number_digits);
+        for _ in 0..count {
+            numbers_at.push(frame.len() + MULTI_HEADER_BYTES + LENGTH_BYTES + prefix.len());
+            frame = frame
+                .multi_element(OP_SET_DATA)
+                .buffer(path.as_bytes())
+                .buffer(data)
+                .int(-1);
+        }
+        Self {
+            bytes: frame.multi_end().finish(),
+            numbers_at,
             number_digits,
         }
     }
@@ -259,7 +260,7 @@ impl Template {
         let bytes = frame.create_body(&numbered(prefix, 0, number_digits), data).finish();
         Self {
             bytes,
-            number_at,
+            numbers_at: vec![number_at],
             number_digits,
         }
     }
@@ -267,19 +268,34 @@ impl Template {
     /// Appends the request with this xid and number to `out`. If the number has too many digits, omits the leading
     /// ones.
     pub fn push(&self, out: &mut Vec<u8>, xid: i32, number: u64) {
+        self.push_with(out, xid, || number);
+    }
+
+    /// Like [`Template::push`], but calls `number` for each path.
+    pub fn push_with(&self, out: &mut Vec<u8>, xid: i32, mut number: impl FnMut() -> u64) {
         let start = out.len();
         out.extend_from_slice(&self.bytes);
         let frame = &mut out[start..];
         frame[XID_AT..XID_AT + 4].copy_from_slice(&xid.to_be_bytes());
-        let mut rest = number;
-        for digit in frame[self.number_at..self.number_at + self.number_digits]
-            .iter_mut()
-            .rev()
-        {
-            *digit = b"0123456789"[usize::try_from(rest % 10).unwrap_or(0)];
-            rest /= 10;
+        for at in &self.numbers_at {
+            let mut rest = number();
+            for digit in frame[*at..at + self.number_digits].iter_mut().rev() {
+                *digit = b"0123456789"[usize::try_from(rest % 10).unwrap_or(0)];
+                rest /= 10;
+            }
         }
     }
+}
+
+/// Returns the names in the body of a reply to `getChildren`. Ends early if the body is damaged.
+pub fn names(body: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let mut rest = body.get(LENGTH_BYTES..).unwrap_or_default();
+    std::iter::from_fn(move || {
+        let (length, after) = rest.split_first_chunk()?;
+        let (name, after) = after.split_at_checked(u32::from_be_bytes(*length) as usize)?;
+        rest = after;
+        Some(name)
+    })
 }
 
 /// Returns the path that a [`Template`] generates for `number`. `prefix` and `digits` must match the template's.
@@ -296,8 +312,10 @@ pub enum Shape {
     Stat,
     /// CreateResponse: a path of this length.
     Path(usize),
-    /// MultiResponse in which every result is a successful create.
-    Creates,
+    /// MultiResponse in which every operation has this type, and has succeeded.
+    Multi(i32),
+    /// Any body.
+    Any,
     /// No body.
     Empty,
 }
@@ -310,7 +328,7 @@ impl Shape {
             Self::Stat => Some(REPLY_HEADER_BYTES + STAT_BYTES),
             Self::Path(path) => Some(REPLY_HEADER_BYTES + LENGTH_BYTES + path),
             Self::Empty => Some(REPLY_HEADER_BYTES),
-            Self::Creates => None,
+            Self::Multi(_) | Self::Any => None,
         }
     }
 }
@@ -385,15 +403,15 @@ pub fn check_reply(payload: &[u8], xid: i32, zxid_before: i64, shape: Shape) -> 
                 return Err(ReplyError::DataLength { xid, expected, got });
             }
         }
-        Shape::Creates => check_creates(payload, xid)?,
-        Shape::Stat | Shape::Path(_) | Shape::Empty => {}
+        Shape::Multi(op) => check_multi(payload, xid, op)?,
+        Shape::Stat | Shape::Path(_) | Shape::Empty | Shape::Any => {}
     }
     Ok(zxid)
 }
 
 /// Checks whether a multi succeeded. A failed multi still has error code 0 in its reply header, but every result has
 /// type -1, so checking the first result is enough.
-fn check_creates(payload: &[u8], xid: i32) -> Result<(), ReplyError> {
+fn check_multi(payload: &[u8], xid: i32, op: i32) -> Result<(), ReplyError> {
     let expected = REPLY_HEADER_BYTES + MULTI_HEADER_BYTES;
     if payload.len() < expected {
         return Err(ReplyError::Size {
@@ -403,7 +421,7 @@ fn check_creates(payload: &[u8], xid: i32) -> Result<(), ReplyError> {
         });
     }
     let code = int_at(payload, REPLY_HEADER_BYTES + 5);
-    if int_at(payload, REPLY_HEADER_BYTES) != OP_CREATE || code != 0 {
+    if int_at(payload, REPLY_HEADER_BYTES) != op || code != 0 {
         return Err(ReplyError::Refused { xid, code });
     }
     Ok(())
@@ -424,16 +442,6 @@ fn long_at(bytes: &[u8], at: usize) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_connect_request_has_45_bytes_after_its_length() {
-        let frame = connect_request(10_000);
-        assert_eq!(frame.len(), 49);
-        assert_eq!(frame[..4], [0, 0, 0, 45]);
-        assert_eq!(frame[16..20], 10_000_i32.to_be_bytes());
-        assert_eq!(frame[28..32], [0, 0, 0, 16]);
-        assert_eq!(frame[48], 0);
-    }
 
     #[test]
     fn a_template_fills_in_xid_and_number() {
@@ -523,11 +531,11 @@ mod tests {
         let mut failed = vec![0xff, 0xff, 0xff, 0xff, 0];
         failed.extend_from_slice(&(-110_i32).to_be_bytes());
         assert_eq!(
-            check(&reply(3, 8, 0, &failed), Shape::Creates),
+            check(&reply(3, 8, 0, &failed), Shape::Multi(OP_CREATE)),
             ReplyError::Refused { xid: 3, code: -110 }
         );
         assert_eq!(
-            check(&reply(3, 8, 0, &[]), Shape::Creates),
+            check(&reply(3, 8, 0, &[]), Shape::Multi(OP_CREATE)),
             ReplyError::Size {
                 xid: 3,
                 expected: 25,
@@ -546,11 +554,11 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_handshake_is_an_error() {
-        let mut payload = vec![0; CONNECT_RESPONSE_BYTES];
-        assert_eq!(session_id(&payload), Err(ReplyError::NoSession));
-        payload[15] = 5;
-        assert_eq!(session_id(&payload), Ok(5));
-        assert!(session_id(&payload[1..]).is_err());
+    fn each_path_of_a_multi_gets_its_own_number() {
+        let (mut out, mut numbers) = (Vec::new(), 7..);
+        Template::sets(2, "/b/", 2, b"x").push_with(&mut out, 1, || numbers.next().unwrap());
+        let set = |frame: Frame, path: &[u8]| frame.multi_element(OP_SET_DATA).buffer(path).buffer(b"x").int(-1);
+        let expected = set(set(Frame::request(1, OP_MULTI), b"/b/07"), b"/b/08");
+        assert_eq!(out, expected.multi_end().finish());
     }
 }
