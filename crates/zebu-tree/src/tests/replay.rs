@@ -95,6 +95,7 @@ fn nodes_that_stop_java_servers_are_neither_created_nor_deleted() {
     if let Txn::Create(txn) = &mut made.txn {
         txn.path = path.into();
     }
+    bench.pending.applied(made.header.zxid);
     bench.apply(&made);
     assert_eq!(bench.run(&delete(path)), refused);
 }
