@@ -41,7 +41,7 @@ const OWN_MAX: usize = 30;
 const LOCK_LOOKS: u32 = 12;
 /// Two TTLs in milliseconds. The short one expires during a test run, and the long one never does.
 const BRIEF_MS: i64 = 500;
-const LONG_MS: i64 = 3_600_000;
+const LONG_MS: i64 = 7 * 24 * 3_600_000;
 
 /// Name suffixes for ephemeral nodes, nodes with a short TTL, and containers. These are the nodes under [`OWN`] that
 /// the servers delete automatically.
