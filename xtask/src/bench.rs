@@ -42,7 +42,7 @@ const JAVA_HEAP_MIB: u32 = 1000;
 /// Extent of the measurements.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Profile {
-    /// About 10 minutes: measures each server once, for a quick check during development
+    /// About 15 minutes: measures each server once, for a quick check during development
     Quick,
     /// About an hour: for figures to record
     Full,
