@@ -118,7 +118,7 @@ impl Session {
             .map(drop)
     }
 
-    /// Waits until the server has all earlier writes. A server of an ensemble may be behind the others.
+    /// Sends `sync`, so that this session sees the nodes that were created through other servers of the ensemble.
     pub(crate) fn sync(&mut self) -> Result<(), BenchError> {
         let sync = |xid| Frame::request(xid, wire::OP_SYNC).buffer(b"/");
         self.call(Shape::Path(1), None, sync).map(drop)
