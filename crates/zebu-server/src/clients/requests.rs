@@ -535,8 +535,8 @@ impl Turn<'_> {
     /// connection's task once all those requests have been answered.
     fn pause_if_in_flight(&self) -> bool {
         // The order matters, to avoid a lost wakeup. This thread sets `is_paused` and then reads `in_flight`. The node
-        // thread decrements `in_flight` and then reads `is_paused`. All four operations are sequentially consistent, so
-        // at least one thread sees the other's write.
+        // thread decrements `in_flight` before `send_noted` reads `is_paused`. All four operations are sequentially
+        // consistent, so at least one thread sees the other's write.
         self.conn.is_paused.store(true, Ordering::SeqCst);
         let has_requests = self.conn.in_flight.load(Ordering::SeqCst) > 0;
         if !has_requests {

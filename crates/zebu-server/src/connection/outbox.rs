@@ -387,9 +387,11 @@ impl Outbox {
 
     /// Returns whether the socket has accepted all output.
     pub(crate) fn is_drained(&self) -> bool {
-        self.writer.lock().current.is_none()
-            && self.queue.lock().rope.is_empty()
-            && self.records.as_ref().is_none_or(|records| records.lock().is_flushed())
+        // Keep the writer locked, or another thread could take the last chunk from the queue between the two checks.
+        let writer = self.writer.lock();
+        let is_sent = writer.current.is_none() && self.queue.lock().rope.is_empty();
+        drop(writer);
+        is_sent && self.records.as_ref().is_none_or(|records| records.lock().is_flushed())
     }
 
     /// Waits until the socket can take more bytes. Only the task that serves the connection may call this.
@@ -472,6 +474,25 @@ mod tests {
             outbox.count(&mut queue, &limits);
             assert_eq!(limits.held().unsent_bytes, total);
         }
+    }
+
+    /// The connection's task closes the socket once it is drained, while the node thread may be writing the reply to
+    /// `closeSession`.
+    #[tokio::test]
+    async fn output_that_another_thread_is_writing_is_not_drained() {
+        let outbox = outbox().await;
+        let mut queue = outbox.lock();
+        queue.rope.put(&[0]);
+        std::thread::scope(|scope| {
+            let check = scope.spawn(|| outbox.is_drained());
+            // Give the check time to reach the locked queue. Then begin to write, as `write_all` does.
+            std::thread::sleep(std::time::Duration::from_millis(50));
+            if let Some(mut writer) = outbox.writer.try_lock() {
+                writer.current = queue.rope.take_chunk();
+            }
+            drop(queue);
+            assert!(!check.join().unwrap());
+        });
     }
 
     #[tokio::test]

@@ -337,10 +337,10 @@ impl Replies {
             .stats
             .answered(&run.last, &run.latency, run.last_latency_ms, self.now);
         let is_noted = std::mem::replace(&mut queue.is_noted, true);
-        drop(queue);
-        // Decrement the counter before reading `is_paused`. In the opposite order, a paused connection might never be
-        // woken (see `pause_if_in_flight`).
+        // A courier may still have the connection on its list. It clears `is_noted` under this lock, and then wakes a
+        // paused connection that has nothing in flight. If it could do so before this decrement, nobody would wake it.
         conn.in_flight.fetch_sub(count, Ordering::SeqCst);
+        drop(queue);
         if !is_noted {
             self.noted.push(conn);
         }
@@ -390,8 +390,51 @@ impl Replies {
 #[cfg(test)]
 mod tests {
     use zebu_testkit::client::Session;
+    use zebu_testkit::wait::until;
 
+    use super::*;
     use crate::{Config, Server};
+
+    /// A courier that finds its note still in force must also see that the requests are answered. It once did not, and a
+    /// throttled connection then stayed paused forever.
+    #[test]
+    fn connection_is_noted_and_counted_in_one_step() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        let client = Session::new(server.client_address(), 30_000);
+        let conn = ConnHandle(server.shared.clients.conns.lock().values().next().unwrap().clone());
+        until("the handshake is sent", || !conn.outbox.peek().is_noted);
+        let mut replies = Replies::new(&server.shared);
+        let answered = Answered {
+            op: OpCode::SetData.code(),
+            is_refused: false,
+            xid: Xid(1),
+            zxid: Zxid(1),
+            received: replies.now,
+            received_ns: 0,
+            taken: replies.now,
+            bytes: 0,
+        };
+        std::thread::scope(|scope| {
+            let node = scope.spawn(|| {
+                for _ in 0..20_000 {
+                    let mut queue = conn.outbox.peek();
+                    queue.is_noted = false;
+                    conn.in_flight.fetch_add(1, Ordering::SeqCst);
+                    drop(queue);
+                    replies.count_answer(&conn, answered);
+                    replies.finish_run();
+                    replies.noted.clear();
+                }
+            });
+            while !node.is_finished() {
+                let queue = conn.outbox.peek();
+                assert!(!queue.is_noted || conn.in_flight.load(Ordering::SeqCst) == 0);
+            }
+        });
+        drop((client, replies));
+        server.stop();
+    }
 
     #[test]
     fn latency_of_new_sessions_counts_as_that_of_writes() {
