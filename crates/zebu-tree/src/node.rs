@@ -386,9 +386,18 @@ impl Nodes {
 
     /// Returns a 32-bit hash of a node name. The low bits select a bucket in the parent's hash table, and the full hash
     /// lets lookups skip most name comparisons.
+    ///
+    /// Long lists of children are usually numbered, as in queues and locks. The last two digits are therefore added to
+    /// the hash of the rest: consecutive names get adjacent buckets, which share cache lines. At most two names with
+    /// the same rest get the same hash, so clients cannot use this to make chains long.
+    #[inline]
     fn hash(&self, name: &[u8]) -> u32 {
-        let [a, b, c, d, ..] = self.hash.hash_one(name).to_le_bytes();
-        u32::from_le_bytes([a, b, c, d])
+        let (rest, number) = match name {
+            [rest @ .., tens @ b'0'..=b'9', ones @ b'0'..=b'9'] => (rest, (tens - b'0') * 10 + (ones - b'0')),
+            _ => (name, 0),
+        };
+        let [a, b, c, d, ..] = self.hash.hash_one(rest).to_le_bytes();
+        u32::from_le_bytes([a, b, c, d]).wrapping_add(number.into())
     }
 }
 
@@ -606,6 +615,18 @@ mod tests {
         assert_eq!(insert(&mut nodes, 7, "y"), 3001);
         assert_eq!(insert(&mut nodes, ROOT, "z"), 5);
         assert_eq!(nodes.len(), 3002);
+    }
+
+    #[test]
+    fn numbered_names_get_consecutive_hashes() {
+        let nodes = Nodes::new(7);
+        let hash = |name: &str| nodes.hash(name.as_bytes());
+        for number in 0..100 {
+            let name = format!("lock-{:010}", 4700 + number);
+            assert_eq!(hash(&name), hash("lock-0000004700").wrapping_add(number));
+        }
+        let unrelated = ["", "7", "a7", "7a", "100", "1000", "200", "1:0", "1/0"].map(hash);
+        assert_eq!(BTreeSet::from(unrelated).len(), unrelated.len());
     }
 
     #[test]
