@@ -25,7 +25,7 @@ pub(crate) struct Checker {
     reference: Reference,
     /// Writes that were acknowledged to clients.
     acknowledged: BTreeSet<Zxid>,
-    /// Payloads of writes that were refused because a disk was nearly full. Every write has a unique payload.
+    /// Payloads of writes that were refused without a transaction. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
     /// Used to check that clients see their own writes after reconnecting. The key is the unique payload of a write
     /// that was still unanswered at the reconnect. The value is the zxid and server epoch of the first reply on the new
@@ -39,6 +39,10 @@ pub(crate) struct Checker {
     /// request for it arrives. The checker accepts a "session expired" reply for these sessions even before
     /// `closeSession` is proposed.
     ending: BTreeSet<(Epoch, SessionId)>,
+    /// Sessions that a leader has begun to end in portions. The mark need not be committed.
+    marked: BTreeSet<SessionId>,
+    /// Sessions that had a write refused as expired, without a transaction.
+    refused_as_ending: BTreeSet<SessionId>,
 }
 
 /// The reply to a write.
@@ -104,6 +108,7 @@ impl Checker {
         {
             return Err(format!("{zxid} is proposed behind {before}"));
         }
+        self.marked.extend(sessions::marked_by(&txn));
         match self.proposed.insert(zxid, (txn, by)) {
             None => Ok(()),
             Some((_, before)) => Err(format!("{zxid} is proposed twice, by {before} and by {by}")),
@@ -277,7 +282,9 @@ impl Checker {
         };
         let is_its = (record.session, record.cxid) == (session, xid);
         if !is_its && err == ErrorCode::SessionExpired.code() {
-            // While a session ends in portions, its writes are refused without a transaction.
+            // While a session ends in portions, its writes are refused without a transaction. The mark is checked at the
+            // end, because it may still wait for a busy log.
+            self.refused_as_ending.insert(session);
             self.refused.extend(data.map(<[u8]>::to_vec));
             return Ok(());
         }
@@ -320,6 +327,14 @@ impl Checker {
     /// Records that a write was refused because a disk was nearly full.
     pub(crate) fn write_refused(&mut self, data: Vec<u8>) {
         self.refused.insert(data);
+    }
+
+    /// Checks that only sessions that ended in portions had writes refused as expired without a transaction.
+    pub(crate) fn refused_sessions_were_ending(&self) -> Verdict {
+        match self.refused_as_ending.difference(&self.marked).next() {
+            Some(session) => Err(format!("a write of {session} was refused as expired, without a mark")),
+            None => Ok(()),
+        }
     }
 
     /// Checks that no refused write was committed (I13).
@@ -498,6 +513,32 @@ mod tests {
         // epoch.
         let (mut checker, ..) = history();
         checker.established(Epoch(2), late, Zxid::ZERO, empty).unwrap_err();
+    }
+
+    #[test]
+    fn only_a_mark_explains_a_write_refused_as_expired_without_a_transaction() {
+        let (leader, mut checker) = (Sid(1), Checker::default());
+        checker
+            .established(Epoch(1), leader, Zxid::ZERO, Reference::empty_state())
+            .unwrap();
+        let first = Zxid::epoch_start(Epoch(1)).next();
+        let create = record(first, Txn::CreateSession { timeout_ms: 4000 });
+        checker.proposed(first, create, leader).unwrap();
+        checker.committed_by_leader(first).unwrap();
+        let answer = Answer {
+            session: SESSION,
+            xid: Xid(5),
+            zxid: first,
+            err: ErrorCode::SessionExpired.code(),
+            path: None,
+            data: None,
+        };
+        checker.write_answered(&answer).unwrap();
+        checker.refused_sessions_were_ending().unwrap_err();
+        let timeout_ms = sessions::ENDING_MS;
+        let mark = record(first.next(), Txn::CreateSession { timeout_ms });
+        checker.proposed(first.next(), mark, leader).unwrap();
+        checker.refused_sessions_were_ending().unwrap();
     }
 
     #[test]

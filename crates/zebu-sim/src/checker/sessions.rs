@@ -4,14 +4,22 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use zebu_proto::txn::{Txn, TxnRecord};
-use zebu_proto::{Epoch, SessionId, Xid, Zxid};
+use zebu_proto::jute::Reader;
+use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
+use zebu_proto::{Epoch, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{Change, Tree};
 
 use super::Verdict;
 
 /// The timeout that marks a session which ends in portions.
 pub(super) const ENDING_MS: i32 = 1;
+
+/// Returns the session that an encoded transaction marks as ending.
+pub(super) fn marked_by(txn: &[u8]) -> Option<SessionId> {
+    let mut reader = Reader::new(txn);
+    let header = TxnHeader::decode(&mut reader).ok()?;
+    (header.op == OpCode::CreateSession && reader.int("timeOut").ok()? == ENDING_MS).then_some(header.session)
+}
 
 /// All sessions in the committed history.
 #[derive(Default)]

@@ -414,7 +414,8 @@ impl World {
     /// Checks that all servers have the whole history in memory and on disk.
     fn check_end(&mut self) -> Outcome<()> {
         let refused = self.checker.refused_writes_had_no_effect();
-        let checked = refused.and_then(|()| self.checker.clients_saw_their_earlier_writes());
+        let checked = refused.and_then(|()| self.checker.refused_sessions_were_ending());
+        let checked = checked.and_then(|()| self.checker.clients_saw_their_earlier_writes());
         let checked = checked.and_then(|()| self.checker.writes_kept_their_order());
         checked.map_err(|what| self.violation(what))?;
         let wanted = |index: &usize| self.is_wanted(&self.servers[*index]);
