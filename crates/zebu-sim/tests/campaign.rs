@@ -209,6 +209,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 142908: a healthy server was avoided, because it had joined the half-broken leader instead of leading.
 /// - 102195: the voters of a healthy winner never came at the same time.
 /// - 1322: a write arrived while its session ended in portions, and the checker did not know the refusal.
+/// - 238029: a stopping leader refused a waiting handshake after a waiting closeSession, which the checker had not seen.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -231,6 +232,7 @@ fn previously_failing_seeds_pass() {
         ("lasting", 142_908),
         ("lasting-of-five", 102_195),
         ("queues-changing", 1322),
+        ("held", 238_029),
     ] {
         run(seed, plan(name)).unwrap();
     }

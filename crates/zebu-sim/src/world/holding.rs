@@ -58,10 +58,6 @@ impl World {
 
     /// Checks the connections of a server that has begun to serve with the state at `last`.
     pub(super) fn check_resumed(&mut self, side: Side, last: Zxid) -> Outcome<()> {
-        // A handshake that has waited may follow a closeSession request that has waited too.
-        for number in 0..self.clients.len() {
-            self.note_end(side, self.clients[number].session);
-        }
         // Moves are not recorded on full disks.
         let knows_moves = !self.room.was_short;
         for line in self.lines.values().filter(|line| line.is_established_at(side)) {

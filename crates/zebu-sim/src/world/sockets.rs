@@ -90,8 +90,11 @@ impl World {
             };
             if matches!(to_client, ToClient::Closed) {
                 line.is_open = false;
+                let client = line.client;
                 // The protocol code expects a disconnect event even for connections that the server closed itself.
                 self.at(ms + 1, Event::ClientSends(conn, ToServer::Gone));
+                // A handshake that has waited may be refused because of a closeSession request that has waited too.
+                self.note_end(side, self.clients[client].session);
             }
             if let Some(delay) = self.arrival(conn, 1, ms) {
                 self.at(delay, Event::ServerSends(conn, epoch, to_client));
