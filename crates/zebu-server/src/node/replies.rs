@@ -395,15 +395,18 @@ mod tests {
     use super::*;
     use crate::{Config, Server};
 
-    /// A courier that finds its note still in force must also see that the requests are answered. It once did not, and a
-    /// throttled connection then stayed paused forever.
+    /// A courier that finds its note still in force must also see that the requests are answered. Otherwise nobody
+    /// wakes a throttled connection.
     #[test]
     fn connection_is_noted_and_counted_in_one_step() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let client = Session::new(server.client_address(), 30_000);
         let conn = ConnHandle(server.shared.clients.conns.lock().values().next().unwrap().clone());
-        until("the handshake is sent", || !conn.outbox.peek().is_noted);
+        // The client can have its reply before the node has noted the connection. Sessions are counted after that step.
+        until("the session", || {
+            server.shared.clients.sessions.load(Ordering::Relaxed) == 1
+        });
         let mut replies = Replies::new(&server.shared);
         let answered = Answered {
             op: OpCode::SetData.code(),
