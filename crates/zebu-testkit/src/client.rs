@@ -252,6 +252,26 @@ impl Session {
         }
     }
 
+    /// Like [`Session::receive`], but returns `None` if no message begins within `limit`. The session stays usable.
+    ///
+    /// # Errors
+    /// Same as [`Session::receive`].
+    pub fn receive_within(&mut self, limit: Duration) -> io::Result<Option<Reply>> {
+        if self.stream.buffer().is_empty() {
+            // A socket takes no time limit of zero.
+            self.socket()
+                .set_read_timeout(Some(limit.max(Duration::from_millis(1))))?;
+            let peeked = self.socket().peek(&mut [0]);
+            self.socket().set_read_timeout(Some(self.within))?;
+            match peeked {
+                Ok(_) => {}
+                Err(error) if is_hang(&error) => return Ok(None),
+                Err(error) => return Err(error),
+            }
+        }
+        self.receive().map(Some)
+    }
+
     /// Waits for the reply to a request, sending pings in the meantime as client libraries do. The pings work around a
     /// bug in Java 3.8.0: a follower with only one client may hold back a `sync` or a write until another request
     /// arrives (ZOOKEEPER-4537).

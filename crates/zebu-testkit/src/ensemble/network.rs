@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
 use std::net::Ipv4Addr;
+use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -221,6 +222,46 @@ impl Network {
     /// If the rules cannot be changed.
     pub fn heal(&mut self) -> Result<()> {
         self.cut(BTreeSet::new())
+    }
+
+    /// Makes the TCP connections between two hosts fail at both ends, even while the hosts are cut off from each other.
+    ///
+    /// # Errors
+    /// If a connection stays, as in a kernel without `CONFIG_INET_DIAG_DESTROY`.
+    pub fn reset(&self, one: usize, other: usize) -> Result<()> {
+        for (near, far) in [(one, other), (other, one)] {
+            let output = Command::new("nsenter")
+                .arg(format!("--net=/proc/{}/ns/net", self.hosts[near].pid()))
+                .args(["--", "sh", "-c", "ss -tnK \"$@\" >/dev/null && ss -tnH \"$@\"", "sh"])
+                .args(["state", "established", "dst", &host_address(far)?.to_string()])
+                .output()
+                .context("cannot start nsenter: it comes with util-linux")?;
+            ensure!(
+                output.status.success() && output.stdout.is_empty(),
+                "ss cannot end the connections of host {near}; the kernel needs CONFIG_INET_DIAG_DESTROY:\n{}{}",
+                String::from_utf8_lossy(&output.stdout),
+                String::from_utf8_lossy(&output.stderr)
+            );
+        }
+        Ok(())
+    }
+
+    /// Routes the packets among `hosts` into a device of the router, for example one that returns them after a delay.
+    /// Cuts still apply. The detour ends when the device disappears.
+    ///
+    /// # Errors
+    /// If the device does not exist, or the rules cannot be changed.
+    pub fn detour(&self, hosts: Range<usize>, device: &str) -> Result<()> {
+        // The kernel reserves some numbers below 256 for its own tables.
+        let table = 1000 + hosts.start;
+        let mut lines = format!("link set {device} up\nroute add default dev {device} table {table}\n");
+        for from in hosts.clone() {
+            for to in hosts.clone().filter(|to| *to != from) {
+                let to = host_address(to)?;
+                lines.push_str(&format!("rule add pref 150 iif host{from} to {to} lookup {table}\n"));
+            }
+        }
+        batch(None, &lines)
     }
 }
 
