@@ -246,6 +246,26 @@ pub const STEPS: &[Step] = &[
         run: migration::reconfiguration::step,
     },
     Step {
+        name: "busy-clients",
+        what: "Curator clients of followers that write without a break notice no kill or freeze of the leader",
+        needs: &[Need::Iproute2, Need::Java, Need::Maven, Need::JavaClientTests],
+        machine: Machine::Alone("the clients write at full speed"),
+        run: crate::leaders::busy_step,
+    },
+    Step {
+        name: "comparison",
+        what: "under the same faults, no session expires and no connection is lost that Java keeps",
+        needs: &[
+            Need::Iproute2,
+            Need::Java,
+            Need::Maven,
+            Need::MavenZooKeeper,
+            Need::CClient,
+        ],
+        machine: Machine::Alone("sessions of a second must survive"),
+        run: crate::leaders::comparison_step,
+    },
+    Step {
         name: "lint",
         what: "clippy finds nothing in any target",
         needs: &[Need::Clippy],

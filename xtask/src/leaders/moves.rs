@@ -1,42 +1,22 @@
 //! Runs `zebu move-leader` under the Curator clients of `interop/leaders/Latches.java`.
 
+use std::fs;
 use std::path::Path;
-use std::process::Command;
 use std::time::Instant;
-use std::{env, fs};
 
 use anyhow::{Context as _, Result, ensure};
-use zebu_testkit::java::FAST_START;
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
+use super::curator;
 use super::servers::{COUNT, PATIENCE, Servers, VOTERS};
 use crate::chaos::faults::move_leader;
-use crate::context::Context;
-use crate::interop::java_clients::libraries;
-use crate::javac;
 
-const SUITE: &str = "leaders";
 const CLIENTS: usize = 50;
-
-pub(super) fn compile(context: &Context) -> Result<()> {
-    let workspace = context.workspace();
-    let source = workspace.interop_source(SUITE).join("Latches.java");
-    let mut javac = javac::command(&workspace.interop_target(SUITE))?;
-    context
-        .run(javac.arg("-cp").arg(libraries(workspace).join("*")).arg(source))
-        .map(drop)
-}
 
 pub(super) fn run(mut servers: Servers, workspace: &Workspace, folder: &Path, rounds: u32) -> Result<String> {
     let mut leader = servers.settle()?;
-    let classes = env::join_paths([workspace.interop_target(SUITE), libraries(workspace).join("*")])?;
-    let mut java = Command::new("java");
-    java.args(FAST_START)
-        .args(["-Xmx192m", "-Dorg.slf4j.simpleLogger.defaultLogLevel=off"]);
-    java.arg("-cp").arg(classes).args(["Latches", &CLIENTS.to_string()]);
-    java.args(servers.clients.iter().map(ToString::to_string));
-    let mut clients = Process::spawn("the Curator clients", &mut java, &folder.join("latches.log"))?;
+    let mut clients = curator::start(workspace, folder, "Latches", CLIENTS, &servers)?;
     let mut writes = await_progress(&mut clients)?;
     let mut times = Vec::new();
     for round in 0..rounds as usize {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::server::Product;
@@ -26,6 +26,7 @@ pub(super) struct Servers {
 }
 
 impl Servers {
+    /// Starts three voters and an observer.
     pub(super) fn start(
         workspace: &Workspace,
         folder: &Path,
@@ -43,7 +44,18 @@ impl Servers {
             lines: [&own, lines].concat(),
             ..Setup::default()
         };
-        let mut ensemble = Ensemble::prepare(workspace, folder, &setup, &[product; COUNT], places)?;
+        Self::start_with(workspace, folder, product, &places[..COUNT], &setup)
+    }
+
+    /// Starts a server at each place.
+    pub(super) fn start_with(
+        workspace: &Workspace,
+        folder: &Path,
+        product: Product,
+        places: &[Place],
+        setup: &Setup,
+    ) -> Result<Self> {
+        let mut ensemble = Ensemble::prepare(workspace, folder, setup, &vec![product; places.len()], places)?;
         ensemble.start()?;
         ensemble.wait_until_all_serve(PATIENCE)?;
         let clients = ensemble.clients();
@@ -52,12 +64,14 @@ impl Servers {
 
     /// Waits until every server carries out writes, and returns the index of the leader.
     pub(super) fn settle(&mut self) -> Result<usize> {
-        for address in &self.clients {
-            until(
-                "all servers write",
-                || Ok(Session::open(*address, SESSION_MS)?.close()?),
-            )?;
-        }
+        side_by_side(&self.clients, |address| {
+            until("all servers write", || {
+                let mut session = Session::open(*address, SESSION_MS)?;
+                // Opening and closing a local session are no writes.
+                session.must(&Op::set("/", "", -1))?;
+                Ok(session.close()?)
+            })
+        })?;
         self.ensemble.wait_until_all_serve(PATIENCE)
     }
 
@@ -66,6 +80,20 @@ impl Servers {
         let (reply, _) = Session::open(self.clients[0], SESSION_MS)?.call(&Op::Close)?;
         Ok(reply.zxid >> 32)
     }
+}
+
+/// Does the work for each item in a thread of its own. Returns the results in the order of the items.
+pub(super) fn side_by_side<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(|| work(item))).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?)
+            .collect()
+    })
 }
 
 /// Repeats an attempt until it succeeds.
