@@ -60,6 +60,28 @@ pub enum Fault {
     RepeatsParked,
     /// A leader does not record that a session has a new connection.
     ForgetsMoves,
+    /// A leader says that all earlier leaders have recorded moves.
+    VouchesForEarlierLeaders,
+    /// A leader answers handshakes although it has not heard from a quorum lately.
+    TrustsOwnLeadership,
+    /// A learner leaves a silent leader although no other server misses it.
+    LeavesAlone,
+    /// The limit for silence ignores how long an election takes.
+    IgnoresSlowElections,
+    /// The limits of a hold count from its start, also where Java would still serve.
+    HoldsLessThanJava,
+    /// Clients are held although their sessions are too short to wait.
+    HoldsShortSessions,
+    /// The sessions of a learner that stops reporting get no grace.
+    DeniesGrace,
+    /// The doubts of the other voters renew no lease.
+    IgnoresDoubts,
+    /// The doubt of one voter renews the leases, although the leader may have a quorum.
+    TrustsAnyDoubt,
+    /// A leader counts the time in which it had no quorum against the sessions of absent learners.
+    ExpiresWithoutQuorum,
+    /// An observer master confirms reports that it has not passed on.
+    ConfirmsUnrelayed,
     /// A learner confirms the pause for a handover, but continues to forward requests.
     ForwardsAfterPause,
 }

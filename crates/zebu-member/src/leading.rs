@@ -4,9 +4,9 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Arena, Host, LearnerKey, NodeRole, SessionRequest, Stopped};
+use zebu_node::{Arena, Host, LearnerKey, NodeRole, Revalidation, SessionRequest, Stopped};
+use zebu_proto::OpCode;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
-use zebu_proto::{OpCode, SessionId};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
 
 use crate::fault::Fault;
@@ -31,13 +31,6 @@ impl Leading {
     pub(crate) fn pending_syncs(&self) -> usize {
         self.syncs.len()
     }
-
-    /// Returns whether a learner is still waiting for the reply to a REVALIDATE request, which asks whether a session
-    /// exists.
-    fn is_revalidating(&self, id: LearnerId) -> bool {
-        let mut askers = self.syncs.iter().map(|(_, asker)| asker);
-        askers.any(|asker| matches!(asker, SyncFor::Revalidation { learner, .. } if *learner == id))
-    }
 }
 
 /// The origin of a sync.
@@ -47,13 +40,6 @@ enum SyncFor {
     Client,
     /// A client of a learner.
     Learner(LearnerId),
-    /// A deferred reply to a learner's REVALIDATE request, which asks whether a reconnecting client's session exists.
-    /// Like a `sync` reply, it is sent once a quorum has confirmed that this server is still the leader.
-    Revalidation {
-        learner: LearnerId,
-        session: SessionId,
-        valid: bool,
-    },
 }
 
 impl<O: Outside> Member<O> {
@@ -121,11 +107,6 @@ impl<O: Outside> Member<O> {
                 self.node.synced();
             }
             SyncFor::Learner(learner) => out.send_to_learner(learner, &LeaderMessage::Sync),
-            SyncFor::Revalidation {
-                learner,
-                session,
-                valid,
-            } => out.send_to_learner(learner, &LeaderMessage::Revalidate { session, valid }),
         }
     }
 
@@ -180,6 +161,7 @@ impl<O: Outside> Member<O> {
             if !self.peer.has_learner(id) {
                 return Ok(());
             }
+            self.note_offers(id, &run[0]);
             match run {
                 [message] if self.take_learners_beat(out, id, message) => {}
                 [message] if self.take_report(id, message) => {}
@@ -224,8 +206,9 @@ impl<O: Outside> Member<O> {
                 peer.receive_from_learner(id, message, now, effects)
             }),
             LearnerMessage::Ping { sessions, .. } => {
+                self.learner_reports(id, key, now.mono);
                 for touch in sessions {
-                    self.node.active_on_learner(touch.session, now);
+                    self.node.active_on_learner(key, touch.session, now);
                 }
                 self.ask_peer(out, |peer, now, effects| {
                     peer.receive_from_learner(id, message, now, effects)
@@ -248,29 +231,18 @@ impl<O: Outside> Member<O> {
             // The followers' volumes may be just as full as this one. The request is ignored, like all later ones.
             LearnerMessage::Request { .. } if self.node.is_handover_due() => self.hand_over_for_room(out),
             LearnerMessage::Revalidate { session, timeout_ms } => {
-                let (session, timeout_ms) = (*session, *timeout_ms);
                 let node = &mut self.node;
-                let valid = out
+                let resumption = out
                     .host()
-                    .read(|_, outputs| node.learner_revalidates(key, session, timeout_ms, now, outputs));
-                let has_in_flight = valid && node.look_up_in_flight(session).is_some();
-                // Defer this reply if an earlier REVALIDATE reply to the same learner is still pending. A Java follower
-                // that serves observers expects these replies in order, and waits forever if they are reordered.
-                // Source: `ObserverMaster.revalidateLearnerSession`.
-                let is_behind = matches!(&self.duty, Duty::Leading(leading) if leading.is_revalidating(id));
-                if (has_in_flight || is_behind) && !self.has(Fault::RevalidatesEarly) {
-                    self.propose(out)?;
-                    let answer = SyncFor::Revalidation {
-                        learner: id,
-                        session,
-                        valid,
-                    };
-                    return self.sync(out, answer);
-                }
-                out.send_to_learner(id, &LeaderMessage::Revalidate { session, valid });
+                    .read(|_, outputs| node.learner_revalidates(key, *session, *timeout_ms, now, outputs));
+                // The followers get the record of the move before the client gets its answer.
+                self.propose(out)?;
+                let reply = resumption.map_or(Revalidation::Expired, Revalidation::Resumed);
+                self.answer_revalidation(out, id, *session, reply);
                 Ok(())
             }
-            LearnerMessage::Request { op, .. } if *op == OpCode::Sync.code() => {
+            LearnerMessage::Request { op, session, .. } if *op == OpCode::Sync.code() => {
+                self.node.learner_syncs(*session, now);
                 // Propose pending transactions first, so that the `sync` covers the writes that this learner forwarded
                 // before it.
                 self.propose(out)?;
@@ -329,6 +301,7 @@ impl<O: Outside> Member<O> {
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
             LeaderEffect::SaveCurrentEpoch(epoch) => {
+                self.set_own_terms(epoch);
                 out.save_current_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }

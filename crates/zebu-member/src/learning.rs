@@ -4,7 +4,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Host, Stopped};
+use zebu_node::{Host, Revalidation, Stopped};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, SessionTouch};
 use zebu_proto::{OpCode, SessionId, Sid, Zxid};
 use zebu_tree::Tree;
@@ -149,8 +149,18 @@ impl<O: Outside> Member<O> {
         config: Option<Bytes>,
     ) -> Result<(), Stopped> {
         match message {
+            ref message if self.agreements.take_from_leader(message) => return Ok(()),
             LeaderMessage::Revalidate { session, valid } => {
-                self.revalidated(out, session, valid);
+                let reply = if valid {
+                    Revalidation::Valid
+                } else {
+                    Revalidation::Expired
+                };
+                self.revalidated(out, session, reply);
+                return Ok(());
+            }
+            LeaderMessage::Resumed { session, resumption } => {
+                self.revalidated(out, session, Revalidation::Resumed(resumption));
                 return Ok(());
             }
             LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
@@ -311,7 +321,7 @@ impl<O: Outside> Member<O> {
         match &mut message {
             LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.protocol_version |= REPORTS_ROOM | TAKES_PART;
+                info.protocol_version |= REPORTS_ROOM | TAKES_PART | self.offer_for_terms();
             }
             _ => {}
         }
@@ -322,7 +332,9 @@ impl<O: Outside> Member<O> {
     /// Returns the sessions whose clients were active on this server or its observers since the last ping.
     fn active_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
         let now = out.host().mono();
-        let active_sessions = self.node.active_sessions(now);
+        let contact = self.contact.as_ref().filter(|_| self.agreements.has_terms());
+        let pause_ms = contact.map_or(u64::MAX, |contact| contact.times.pause_ms());
+        let active_sessions = self.node.active_sessions(now, pause_ms);
         let mut sessions: Vec<SessionTouch> = active_sessions
             .map(|(session, timeout_ms)| SessionTouch {
                 session,
@@ -353,7 +365,7 @@ impl<O: Outside> Member<O> {
     // Answers from the leader.
 
     /// Handles the leader's reply to a REVALIDATE request, which asks whether a session exists.
-    fn revalidated(&mut self, out: &mut O, session: SessionId, valid: bool) {
+    fn revalidated(&mut self, out: &mut O, session: SessionId, reply: Revalidation) {
         let Duty::Learning(learning) = &mut self.duty else {
             return;
         };
@@ -367,12 +379,12 @@ impl<O: Outside> Member<O> {
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()
-                .read(|_, outputs| node.revalidated(session, valid, now, outputs)),
+                .read(|_, outputs| node.revalidated(session, reply, now, outputs)),
             Some(AskedBy::Observer(id)) => {
-                if !valid {
+                if reply == Revalidation::Expired {
                     node.session_is_unknown(session);
                 }
-                out.send_to_learner(id, &LeaderMessage::Revalidate { session, valid });
+                self.answer_revalidation(out, id, session, reply);
             }
             None => out.note(Event::UnexpectedAnswer),
         }

@@ -35,9 +35,11 @@ mod membership;
 mod messages;
 mod observers;
 mod outside;
+mod revalidating;
 mod room;
 mod routes;
 mod settling;
+mod terms;
 mod without_log;
 
 pub use crate::contact::ContactTimes;
@@ -45,5 +47,5 @@ pub use crate::fault::Fault;
 pub use crate::handover::MoveRefusal;
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};
-pub use crate::outside::{Event, LearnerPort, MemberRole, Outside};
+pub use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, Outside};
 pub use crate::routes::Route;

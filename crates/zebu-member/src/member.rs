@@ -7,8 +7,8 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use zebu_node::{
-    ClientRequests, Close, ConnId, Host, LogBatch, Node, NodeRole, Now, Outputs as _, PendingConnect, Punctuality,
-    RestoreStep, Stopped,
+    ClientRequests, Close, ConnId, Host, LogBatch, Loss, Node, NodeRole, Now, Outputs as _, PendingConnect,
+    Punctuality, RestoreStep, Stopped,
 };
 use zebu_proto::quorum::{ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
@@ -22,9 +22,11 @@ use crate::holding::Holding;
 use crate::leading::Leading;
 use crate::learning::Learning;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
+use crate::revalidating::Revalidations;
 use crate::room::{FullDisk, RoomReports};
 use crate::routes::Master;
 use crate::settling::{Looking, Settling};
+use crate::terms::Agreements;
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
@@ -89,6 +91,8 @@ pub struct Member<O: Outside> {
     pub(crate) role: MemberRole,
     pub(crate) early_clients: EarlyClients<Conn<O>>,
     pub(crate) holding: Holding,
+    pub(crate) agreements: Agreements,
+    pub(crate) revalidations: Revalidations,
     pub(crate) handover: Handover,
     /// Whether this server has handed over, and lets another one win the next election.
     pub(crate) has_handed_over: bool,
@@ -151,6 +155,8 @@ impl<O: Outside> Member<O> {
             role: MemberRole::Looking,
             early_clients: EarlyClients::new(now.mono),
             holding: Holding::default(),
+            agreements: Agreements::default(),
+            revalidations: Revalidations::default(),
             handover: Handover::default(),
             has_handed_over: false,
             master: Master::default(),
@@ -274,7 +280,7 @@ impl<O: Outside> Member<O> {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
-        let duty = first(duty, self.holding.until);
+        let duty = first(duty, self.holding.deadline());
         first(self.peer.deadline(), first(self.early_clients.deadline(), duty))
     }
 
@@ -283,8 +289,12 @@ impl<O: Outside> Member<O> {
     /// Handles a client's request for a session.
     pub fn connect(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect, now: Now) {
         self.had_client_input = true;
+        if self.doubts_own_leadership(now.mono) {
+            self.early_clients.allow_wait(now.mono);
+        }
+        let takes_handshakes = self.takes_handshakes(now.mono);
         let node = &mut self.node;
-        let is_served = self.holding.parked.is_none()
+        let is_served = takes_handshakes
             && out.host().read(|replica, outputs| {
                 if replica.is_serving() {
                     node.connect(replica, conn, request, now, outputs);
@@ -341,6 +351,9 @@ impl<O: Outside> Member<O> {
 
     fn flushed(&mut self, out: &mut O, last: Option<Zxid>) -> Result<(), Stopped> {
         let Some(last) = last else { return Ok(()) };
+        if let Some(contact) = &mut self.contact {
+            contact.logged(out.host().mono());
+        }
         self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
     }
 
@@ -371,6 +384,7 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_reported(&change, now, effects))?;
         }
+        self.note_opinion(out, from, &message.notification);
         // Ignore election notifications if this voter has left its old role but not yet started the next election. A
         // reply would still report the old role, which could lead other servers to vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
@@ -406,7 +420,7 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    fn notify(&self, out: &mut O, outgoing: &Outgoing) {
+    pub(crate) fn notify(&self, out: &mut O, outgoing: &Outgoing) {
         let Outgoing { to, notification } = outgoing;
         let members = self.peer.members();
         let change = members.is_changing().then(|| members.last_seen().to_string());
@@ -429,7 +443,7 @@ impl<O: Outside> Member<O> {
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn turn(&mut self, out: &mut O) -> Result<(), Stopped> {
         self.watch_contact(out)?;
-        self.watch_hold(out);
+        self.admit_early_clients(out);
         self.tick(out)?;
         self.watch_room(out)?;
         self.watch_log(out)?;
@@ -441,6 +455,8 @@ impl<O: Outside> Member<O> {
         out.flush_links();
         self.make_durable(out)?;
         self.look_when_settled(out)?;
+        self.watch_hold(out);
+        self.send_revalidations(out);
         // Send acknowledgements and commits now, so that other servers do not wait while this one applies transactions.
         out.flush_links();
         self.commit(out)
@@ -469,7 +485,8 @@ impl<O: Outside> Member<O> {
             self.tick_each(out.host());
         }
         if out.host().mono() >= self.next_tick {
-            self.next_tick = self.node.expire(out.host());
+            let postponed = self.postponed_expiry(out.host().mono());
+            self.next_tick = postponed.unwrap_or_else(|| self.node.expire(out.host()));
         }
         Ok(())
     }
@@ -506,9 +523,13 @@ impl<O: Outside> Member<O> {
 
     /// Makes prepared transactions durable.
     fn make_durable(&mut self, out: &mut O) -> Result<(), Stopped> {
-        let last = if !self.node.may_log() {
-            None
-        } else if self.writes_log() {
+        if !self.node.may_log() {
+            return Ok(());
+        }
+        if let Some(contact) = &mut self.contact {
+            contact.logs(out.host().mono());
+        }
+        let last = if self.writes_log() {
             self.node.write_log(out.host())?
         } else {
             self.is_disk_behind = true;
@@ -521,7 +542,7 @@ impl<O: Outside> Member<O> {
     pub(crate) fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
         let may_snapshot = self.may_snapshot();
         self.node.commit_all(out.host(), may_snapshot)?;
-        if self.node.is_portion_due() {
+        if self.node.is_portion_due() && self.postponed_expiry(out.host().mono()).is_none() {
             self.next_tick = self.next_tick.min(out.host().mono());
         }
         Ok(())
@@ -567,7 +588,7 @@ impl<O: Outside> Member<O> {
         }
         self.inform_node();
         while let Some(read) = self.peer.next_log_read() {
-            out.read_log(read);
+            out.read_log(read, self.agreements.log_limit_of(read.learner));
         }
     }
 
@@ -633,7 +654,7 @@ impl<O: Outside> Member<O> {
             leaves_by: out.host().mono().plus(LAST_ANSWERS_MS_MAX),
             has_left: false,
         });
-        self.end_hold(out);
+        self.end_hold(out, Loss::Stopping);
         self.unpark_requests(out);
         self.release_early_clients(out);
         if self.node.role() == NodeRole::Leading {

@@ -27,13 +27,16 @@ impl<O: Outside> Member<O> {
         // Forward the pending requests of this server's own clients first. Otherwise, if a client has just moved from
         // this server to the observer, its new requests could overtake its old ones.
         self.forward(out);
+        let (observer, now) = (LearnerKey(id.0), out.host().now());
+        if matches!(message, LearnerMessage::Ping { .. }) {
+            self.learner_reports(id, observer, now.mono);
+        }
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
         let Duty::Learning(learning) = &mut self.duty else {
             return Ok(());
         };
         let node = &mut self.node;
-        let observer = LearnerKey(id.0);
         match message {
             LearnerMessage::FollowerInfo { .. }
             | LearnerMessage::ObserverInfo { .. }
@@ -47,7 +50,8 @@ impl<O: Outside> Member<O> {
                 // Remember the observer's active sessions, to report them when the leader next pings this follower.
                 // Skip unknown sessions, so that an observer cannot exhaust this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
-                    if node.sessions().handle(*session).is_some() {
+                    if node.knows_session(*session) {
+                        node.active_on_learner(observer, *session, now);
                         learning.active_on_observers.insert(*session, *timeout_ms);
                     }
                 }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Host, ReconfigRefusal, Stopped};
+use zebu_node::{HoldReport, Host, ReconfigRefusal, Stopped};
 use zebu_proto::quorum::{ConfigTextError, ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
@@ -94,7 +94,7 @@ pub trait Outside {
 
     /// Starts reading transactions from the log in the background, so that they can be sent to a learner. The
     /// implementation reports the result by calling `Member::log_read`.
-    fn read_log(&mut self, read: LogRead);
+    fn read_log(&mut self, read: LogRead, limit: LogLimit);
 
     /// Saves the most recently proposed ensemble configuration, or deletes the saved one if `config` is `None`. This
     /// change must reach the disk before any transaction that is logged after this call.
@@ -165,6 +165,15 @@ pub trait Outside {
 
     /// Reports an event for logging, statistics or the simulator's checks. The implementation may ignore it.
     fn note(&mut self, event: Event<'_>);
+}
+
+/// How much of the log a learner may be sent in place of the tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LogLimit {
+    /// As much as `snapshotSizeFactor` allows.
+    SizeOfSnapshot,
+    /// All that it needs.
+    None,
 }
 
 /// A port that accepts learners.
@@ -242,6 +251,8 @@ pub enum Event<'a> {
         /// How long no leader with a quorum has confirmed the activity of this server's sessions.
         unconfirmed_ms: u64,
     },
+    /// The connections of the previous role continue, or are closed.
+    HoldEnded(&'a HoldReport),
     /// A client's reconfiguration request was rejected.
     ReconfigRefused(&'a ReconfigRefusal),
     /// The leader has answered a request that this server did not send.

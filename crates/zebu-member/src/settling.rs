@@ -1,13 +1,14 @@
 //! The transition between roles: a server stops serving clients, finishes writing its history to disk, and looks for a
 //! leader.
 
-use zebu_node::{Close, Host, Node, NodeRole, Now, Outputs as _, Replica, Shortage, Stopped};
+use zebu_node::{Close, Host, Loss, NextLeader, Node, NodeRole, Now, Outputs as _, Replica, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
 use zebu_zab::{HANDED_OVER, RecentHistory};
 
 use crate::fault::Fault;
 use crate::member::{Conn, Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
+use crate::revalidating::Revalidations;
 use crate::room::RoomReports;
 
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
@@ -36,6 +37,7 @@ impl<O: Outside> Member<O> {
         // Send the replies for committed transactions before holding the clients. Some may still be unsent,
         // because a leader that is handing over steps down as soon as its last transaction commits.
         self.commit(out)?;
+        self.send_revalidations(out);
         self.has_handed_over = self.end_handover(out);
         self.stop_serving(out);
         // If this voter has transactions that are only in memory, discard them by reloading from disk. Its vote must
@@ -53,6 +55,8 @@ impl<O: Outside> Member<O> {
             out.host().mono().plus(delay_ms)
         });
         self.room_reports = RoomReports::default();
+        self.revalidations = Revalidations::default();
+        self.agreements.end_role();
         if let Some(contact) = &mut self.contact {
             contact.end_links();
         }
@@ -133,7 +137,7 @@ impl<O: Outside> Member<O> {
     pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {
         let Duty::Looking(looking) = &mut self.duty else { return };
         if looking.read_only_at.take_if(|at| *at <= now).is_some() {
-            self.serve(out, MemberRole::ReadOnly, Node::begin_reading);
+            self.serve(out, MemberRole::ReadOnly, None, Node::begin_reading);
             self.release_early_clients(out);
         }
     }
@@ -141,24 +145,33 @@ impl<O: Outside> Member<O> {
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
         self.end_hold_if_disowned(out, epoch);
+        let leader = Some(self.meet_leader(epoch));
         if role == MemberRole::Leader {
             let membership = self.membership();
-            self.serve(out, role, |node, replica, now| {
+            self.serve(out, role, leader, |node, replica, now| {
                 node.begin_leading(replica, epoch, membership, now);
             });
         } else {
-            self.serve(out, role, |node, replica, now| node.begin_learning(replica, epoch, now));
+            self.serve(out, role, leader, |node, replica, now| {
+                node.begin_learning(replica, epoch, now)
+            });
         }
         out.note(Event::Serving(epoch));
         self.unpark_requests(out);
         self.release_early_clients(out);
     }
 
-    fn serve(&mut self, out: &mut O, role: MemberRole, begin: impl FnOnce(&mut Node<Conn<O>>, &Replica, Now)) {
+    fn serve(
+        &mut self,
+        out: &mut O,
+        role: MemberRole,
+        leader: Option<NextLeader>,
+        begin: impl FnOnce(&mut Node<Conn<O>>, &Replica, Now),
+    ) {
         // Source: `Leader.lead`.
         let serves = role != MemberRole::Leader || self.config.leader_serves;
         if !serves || role == MemberRole::ReadOnly {
-            self.end_hold(out);
+            self.end_hold(out, Loss::NotServing);
         }
         self.watch_hold(out);
         let now = out.host().now();
@@ -169,13 +182,13 @@ impl<O: Outside> Member<O> {
             .change(|replica, _, _| replica.tree_mut().set_config(text, version, now.wall));
         out.host().read(|replica, _| begin(node, replica, now));
         self.inform_node();
-        self.holding.until = None;
         // Under one lock, so that no read overtakes the events of held clients.
         let abandoned = out.host().change(|replica, _, outputs| {
             replica.set_serving(serves);
-            self.node.resume_clients(now, outputs)
+            leader.map(|leader| self.node.resume_clients(replica, leader, now, outputs))
         });
-        out.host().abandoned(abandoned);
+        out.host().abandoned(abandoned.unwrap_or_default());
+        self.finish_hold(out);
         self.role = role;
         out.note(Event::Role(role));
     }
@@ -195,15 +208,29 @@ impl<O: Outside> Member<O> {
     /// handles their connect requests. Otherwise closes their connections.
     pub(crate) fn release_early_clients(&mut self, out: &mut O) {
         let now = out.host().now();
+        let may_serve = self.takes_handshakes(now.mono);
         let node = &mut self.node;
         for (conn, request) in self.early_clients.take() {
             out.host().read(|replica, outputs| {
-                if replica.is_serving() && self.holding.parked.is_none() {
+                if replica.is_serving() && may_serve {
                     node.connect(replica, &conn, &request, now, outputs);
                 } else {
                     outputs.close(&conn, Close::Now);
                 }
             });
+        }
+    }
+
+    /// Returns whether a server that serves clients may answer a handshake now.
+    pub(crate) fn takes_handshakes(&self, now: Millis) -> bool {
+        self.holding.parked.is_none() && !self.doubts_own_leadership(now)
+    }
+
+    /// Answers the handshakes that have waited until this leader knew that it still leads.
+    pub(crate) fn admit_early_clients(&mut self, out: &mut O) {
+        let are_waiting = self.role == MemberRole::Leader && self.early_clients.deadline().is_some();
+        if are_waiting && self.takes_handshakes(out.host().mono()) {
+            self.release_early_clients(out);
         }
     }
 

@@ -3,21 +3,21 @@
 use alloc::borrow::Cow;
 use alloc::string::String;
 use core::ops::DerefMut;
-use core::sync::atomic::{AtomicI64, AtomicU64, Ordering};
+use core::sync::atomic::{AtomicI64, Ordering};
 
 use zebu_proto::client::{
     AddWatchMode, EventType, LostWatch, LostWatches, LostWatchesPosition, MultiHeader, MultiOp, MultiRequest,
     ReplyHeader, Request,
 };
 use zebu_proto::jute::{DecodeError, Write};
-use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid};
+use zebu_proto::{AclList, ErrorCode, Id, OpCode, Perms, SessionId, Xid, Zxid};
 use zebu_tree::{LONG_LIST, Listing, NodeView, Tree, access};
 
 use crate::auth;
 use crate::connection::Connection;
+use crate::lease::Leases;
 use crate::output::Rope;
 use crate::room::MemoryShares;
-use crate::session::lease_ms;
 use crate::watch::{WatchMode, WatchTable, event_frame};
 
 /// This server's copy of the tree, as of the last applied transaction.
@@ -26,8 +26,7 @@ pub struct Replica {
     is_serving: bool,
     /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
-    /// See [`Replica::confirm`].
-    confirmed_at: AtomicU64,
+    leases: Leases,
     /// Bounds the watches that readers add.
     memory: MemoryShares,
 }
@@ -115,22 +114,21 @@ impl Replica {
             tree,
             is_serving: true,
             led_from: AtomicI64::new(0),
-            confirmed_at: AtomicU64::new(u64::MAX),
+            leases: Leases::new(),
             memory: MemoryShares::UNLIMITED,
         }
     }
 
-    /// Records the time up to which a leader with a quorum has seen the activity of this server's sessions. `None` if
-    /// no other server can let them expire.
-    pub fn confirm(&self, at: Option<Millis>) {
-        self.confirmed_at
-            .store(at.map_or(u64::MAX, |at| at.0), Ordering::Relaxed);
+    /// Returns what decides whether a session may still be answered.
+    #[must_use]
+    pub const fn leases(&self) -> &Leases {
+        &self.leases
     }
 
-    /// Returns whether a session with this timeout may still be answered, because it cannot have expired elsewhere.
-    #[must_use]
-    pub fn has_lease(&self, timeout_ms: u64, now: Millis) -> bool {
-        now.since(Millis(self.confirmed_at.load(Ordering::Relaxed))) <= lease_ms(timeout_ms)
+    /// Appends the reply to a ping that arrives while the server has no leader. The reply has no zxid, because the tree
+    /// may contain transactions that will be taken back, and some clients remember the zxid of every reply.
+    pub fn answer_held_ping(xid: Xid, out: &mut Rope) {
+        out.reply(ReplyHeader::ok(xid, Zxid(-1)), |_| {});
     }
 
     /// Limits the memory for watches. At the limit, a read that would add a watch fails with `NotReadOnly`.

@@ -2,10 +2,13 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::ops::Bound;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use zebu_proto::{Millis, SessionId};
+
+use crate::node::LearnerKey;
 
 /// A session's timeout, last activity and closing flag. Shared between the `Node` and the code that reads from the
 /// session's connection.
@@ -14,6 +17,7 @@ pub struct SessionHandle {
     timeout_ms: AtomicU64,
     touched_ms: AtomicU64,
     is_closing: AtomicBool,
+    is_local: AtomicBool,
 }
 
 impl SessionHandle {
@@ -23,6 +27,7 @@ impl SessionHandle {
             timeout_ms: AtomicU64::new(timeout_ms),
             touched_ms: AtomicU64::new(now.0),
             is_closing: AtomicBool::new(false),
+            is_local: AtomicBool::new(false),
         }
     }
 
@@ -54,6 +59,23 @@ impl SessionHandle {
     #[must_use]
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether only this server knows the session. A session that is being upgraded is local until its
+    /// transaction is applied.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        self.is_local.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_local(&self, is_local: bool) {
+        self.is_local.store(is_local, Ordering::Relaxed);
+    }
+
+    /// Returns whether a client that was active at `active_at` may still be working at `now`. Clients send something in each
+    /// third of their timeout. The second third is for delays.
+    pub(crate) fn is_recent(&self, active_at: Millis, now: Millis) -> bool {
+        now.since(active_at) < self.timeout_ms() * 2 / 3
     }
 
     /// Returns the time at which the session will expire if the client stays idle. Expiry is checked at tick
@@ -88,6 +110,8 @@ pub struct SessionTracker {
 struct Tracked {
     handle: Arc<SessionHandle>,
     bucket: u64,
+    /// The learner that has last reported the session as active, and when.
+    report: Option<(LearnerKey, Millis)>,
 }
 
 impl SessionTracker {
@@ -138,7 +162,8 @@ impl SessionTracker {
         let bucket = self.bucket(handle.deadline());
         let session = handle.id();
         self.buckets.entry(bucket).or_default().insert(session);
-        self.sessions.insert(session, Tracked { handle, bucket });
+        let report = None;
+        self.sessions.insert(session, Tracked { handle, bucket, report });
     }
 
     /// Stops tracking a session, so that another tracker can adopt it. Returns the session's handle.
@@ -157,6 +182,32 @@ impl SessionTracker {
         // expire late.
         self.move_to(session, self.bucket(handle.deadline()));
         Some(handle)
+    }
+
+    /// Records a learner's report that a session's client was active.
+    pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, now: Millis) {
+        if let Some(tracked) = self.sessions.get_mut(&session) {
+            tracked.handle.touch(now);
+            tracked.report = Some((learner, now));
+        }
+    }
+
+    /// Counts the timeouts of the sessions that were active on `learner` at its `last_report` from `restart`. Returns these
+    /// sessions with their timeouts.
+    pub(crate) fn extend_unreported(
+        &self,
+        learner: LearnerKey,
+        last_report: Millis,
+        restart: Millis,
+    ) -> Vec<(SessionId, u64)> {
+        let mut extended = Vec::new();
+        for Tracked { handle, report, .. } in self.sessions.values() {
+            if report.is_some_and(|(reporter, at)| reporter == learner && handle.is_recent(at, last_report)) {
+                handle.touch(restart);
+                extended.push((handle.id(), handle.timeout_ms()));
+            }
+        }
+        extended
     }
 
     /// Marks a session as closing. From then on, it accepts no requests, and client activity does not extend it.
@@ -280,15 +331,6 @@ impl SessionTracker {
             }
         }
     }
-}
-
-/// Returns how long after its last confirmation a server may keep the connection of a session with this timeout.
-///
-/// Clients send something in each third of their timeout, so the leader has then seen activity that keeps the session
-/// alive for two more thirds. The rest is a margin for delays.
-#[must_use]
-pub const fn lease_ms(timeout_ms: u64) -> u64 {
-    timeout_ms.saturating_mul(3) / 5
 }
 
 /// Returns the first multiple of `interval_ms` that is strictly later than `deadline`. Deadlines that map to the same

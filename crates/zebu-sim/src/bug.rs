@@ -147,7 +147,7 @@ pub enum Bug {
     HeldAcrossTrees,
     /// Clients are held for longer than the setting allows.
     HeldTooLong,
-    /// A connection continues although one of its writes was lost with the leader.
+    /// A connection continues, but its writes that were lost with the leader are not forwarded again.
     UncertainWriteHeld,
     /// A connection continues although its session has ended during the hold.
     EndedSessionHeld,
@@ -159,6 +159,34 @@ pub enum Bug {
     ParkedRepeated,
     /// A learner continues to forward requests while its leader hands over.
     ForwardedAfterPause,
+    /// After a return to the same leader, a server forwards the writes again that the leader has already proposed.
+    ProposedWriteRepeated,
+    /// A move that was lost with its leader is not recorded again.
+    LostMoveForgotten,
+    /// A held connection writes although its previous leader has not recorded moves.
+    UnrecordedMovesIgnored,
+    /// A leader says that a leader which it knows nothing of has recorded moves.
+    MissedLeaderVouchedFor,
+    /// A leader answers handshakes after a pause, before it knows that it still leads.
+    WokenLeaderAdmits,
+    /// A learner leaves a silent leader although no other server misses it.
+    LeaderLeftAlone,
+    /// A silent leader is replaced although the election takes longer than the silence.
+    SlowElectionIgnored,
+    /// After a silence, clients are disconnected while a Java server would still serve them.
+    HeldLessThanJava,
+    /// A client is held until it is too late for it to resume its session elsewhere.
+    ShortSessionHeld,
+    /// The sessions of a learner that stops reporting expire while their leases last.
+    GraceDenied,
+    /// An observer master confirms a report of active sessions that it has not passed on.
+    UnrelayedReportConfirmed,
+    /// Followers close short sessions while their leader is paused, although it can let none expire.
+    DoubtsIgnored,
+    /// The doubt of one voter renews the leases, although the leader has a quorum.
+    AnyDoubtTrusted,
+    /// A leader counts the time in which it had no quorum against the sessions of absent learners.
+    ExpiredWithoutQuorum,
     /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,
     /// A server whose disk was nearly full refuses writes until it is restarted.
@@ -210,6 +238,20 @@ impl Bug {
             Self::ParkedReordered => Some(Fault::ReordersParked),
             Self::ParkedRepeated => Some(Fault::RepeatsParked),
             Self::ForwardedAfterPause => Some(Fault::ForwardsAfterPause),
+            Self::ProposedWriteRepeated => Some(Fault::InHold(HoldFault::RepeatsProposed)),
+            Self::LostMoveForgotten => Some(Fault::InHold(HoldFault::ForgetsLostMove)),
+            Self::UnrecordedMovesIgnored => Some(Fault::InHold(HoldFault::TrustsAnyLeader)),
+            Self::MissedLeaderVouchedFor => Some(Fault::VouchesForEarlierLeaders),
+            Self::WokenLeaderAdmits => Some(Fault::TrustsOwnLeadership),
+            Self::LeaderLeftAlone => Some(Fault::LeavesAlone),
+            Self::SlowElectionIgnored => Some(Fault::IgnoresSlowElections),
+            Self::HeldLessThanJava => Some(Fault::HoldsLessThanJava),
+            Self::ShortSessionHeld => Some(Fault::HoldsShortSessions),
+            Self::GraceDenied => Some(Fault::DeniesGrace),
+            Self::UnrelayedReportConfirmed => Some(Fault::ConfirmsUnrelayed),
+            Self::DoubtsIgnored => Some(Fault::IgnoresDoubts),
+            Self::AnyDoubtTrusted => Some(Fault::TrustsAnyDoubt),
+            Self::ExpiredWithoutQuorum => Some(Fault::ExpiresWithoutQuorum),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
             _ => None,
         }
@@ -228,7 +270,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 71] = [
+    pub const ALL: [Self; 85] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -291,6 +333,20 @@ impl Bug {
         Self::ParkedReordered,
         Self::ParkedRepeated,
         Self::ForwardedAfterPause,
+        Self::ProposedWriteRepeated,
+        Self::LostMoveForgotten,
+        Self::UnrecordedMovesIgnored,
+        Self::MissedLeaderVouchedFor,
+        Self::WokenLeaderAdmits,
+        Self::LeaderLeftAlone,
+        Self::SlowElectionIgnored,
+        Self::HeldLessThanJava,
+        Self::ShortSessionHeld,
+        Self::GraceDenied,
+        Self::UnrelayedReportConfirmed,
+        Self::DoubtsIgnored,
+        Self::AnyDoubtTrusted,
+        Self::ExpiredWithoutQuorum,
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,

@@ -31,7 +31,8 @@
 //!   if there is no such quorum.
 //! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
 //! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
-//! * I16: a held connection receives nothing. It is closed in time, and if its session has moved or ended.
+//! * I16: a held connection receives only replies to pings. It is closed in time, and if its session has moved or ended.
+//! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -91,6 +92,8 @@ pub struct Plan {
     /// Whether most faults change the leader, while clients set persistent watches and leave connections behind on which
     /// requests arrive late.
     pub has_leader_changes: bool,
+    /// Whether each client always has writes in flight while there are faults.
+    pub has_busy_clients: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -107,6 +110,8 @@ pub struct Plan {
     pub counter_end: Option<u32>,
     /// Maximum time to send one chunk of the leader's tree to a learner, in virtual milliseconds.
     pub piece_ms_max: u64,
+    /// `syncLimit`. The time limits of random runs assume the default.
+    pub sync_ticks: u64,
     /// `silenceLimitMs`.
     pub silence_ms: Option<u64>,
     /// Maximum time between client requests, in virtual milliseconds.
@@ -125,7 +130,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 29] = [
+    pub const ALL: [(&str, Self); 32] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -343,6 +348,26 @@ impl Plan {
                 ..Self::HELD
             },
         ),
+        ("writing", Self::WRITING),
+        (
+            "writing-with-observers",
+            Self {
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                has_queues: true,
+                ..Self::WRITING
+            },
+        ),
+        (
+            "writing-mixed",
+            Self {
+                is_mixed: true,
+                observers: 1,
+                faulty_ms: 6000,
+                ..Self::WRITING
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -369,6 +394,15 @@ impl Plan {
         ..Self::DEFAULT
     };
 
+    const WRITING: Self = Self {
+        has_busy_clients: true,
+        clients: 4,
+        faulty_ms: 3000,
+        fault_ms_max: 700,
+        request_ms_max: 80,
+        ..Self::HELD
+    };
+
     const LASTING: Self = Self {
         has_lasting_faults: true,
         clients: 2,
@@ -381,6 +415,7 @@ impl Plan {
     const DEFAULT: Self = Self {
         is_standalone: false,
         has_queues: false,
+        sync_ticks: world::SYNC_TICKS,
         silence_ms: None,
         voters: 3,
         observers: 0,
@@ -395,6 +430,7 @@ impl Plan {
         is_mixed: false,
         has_lasting_faults: false,
         has_leader_changes: false,
+        has_busy_clients: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -465,6 +501,8 @@ pub struct Report {
     pub expirations: u64,
     /// Number of times that a connection outlived the role of its server.
     pub held: u64,
+    /// Number of writes that were forwarded again.
+    pub repeated: u64,
     /// Number of steps that ran at once after an event of the disk or of another server.
     pub shortcuts: u64,
     /// Number of steps that left events of clients in the queue.
@@ -507,6 +545,7 @@ impl Report {
         self.renewals += other.renewals;
         self.expirations += other.expirations;
         self.held += other.held;
+        self.repeated += other.repeated;
         self.shortcuts += other.shortcuts;
         self.portions += other.portions;
         self.events += other.events;

@@ -165,6 +165,7 @@ impl Outputs<Socket> for Outbox {
     }
 
     fn established(&mut self, conn: &Socket, session: &Arc<SessionHandle>, response: &ConnectResponse) {
+        session.touch(self.now);
         *conn.0.session.borrow_mut() = Some(session.clone());
         self.queue(conn.id(), ToClient::Established(*response));
     }

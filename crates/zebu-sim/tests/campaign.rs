@@ -170,6 +170,14 @@ fn connections_outlive_changes_of_leader() {
 }
 
 #[test]
+fn writes_in_flight_outlive_changes_of_leader() {
+    for (name, seeds) in [("writing", 200), ("writing-with-observers", 80), ("writing-mixed", 80)] {
+        let total = campaign(name, seeds);
+        assert!(total.repeated > seeds, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_with_queues_and_shortcuts() {
     for (name, seeds) in [("queues", 30), ("queues-changing", 15), ("queues-held", 60)] {
         let total = campaign(name, seeds);
@@ -245,13 +253,14 @@ fn runs_are_deterministic() {
     }
 }
 
-/// Returns whether the simulator detects the fault `bug` in any of the first `seeds` runs of the plan `name`.
+/// Returns whether the simulator detects the fault `bug` in any of the first `seeds` runs of the plan `name`. The
+/// same seed must pass without the fault.
 fn is_found(bug: Bug, name: &str, seeds: u64) -> bool {
-    let plan = Plan {
+    let faulty = Plan {
         bug: Some(bug),
         ..plan(name)
     };
-    (0..seeds).any(|seed| run(seed, plan).is_err())
+    (0..seeds).any(|seed| run(seed, faulty).is_err() && run(seed, plan(name)).is_ok())
 }
 
 /// Checks that the simulator detects each injected fault within the given number of seeds. For a safety margin, these
@@ -266,14 +275,14 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 53] = [
+const SOON: [(Bug, &str, u64); 52] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
     (Bug::FirstAckIsTheHistorys, "three", 20),
     (Bug::CommitBehindNewLeader, "three", 20),
     (Bug::SnapshotSurvivesTruncation, "mixed", 300),
-    (Bug::AbortedSyncKept, "counter", 40),
+    (Bug::AbortedSyncKept, "changing-fast", 40),
     (Bug::RegisteredLate, "counter", 20),
     (Bug::SnapshotNotDurable, "three", 20),
     (Bug::HoleInCommittedLog, "counter", 40),
@@ -307,7 +316,6 @@ const SOON: [(Bug, &str, u64); 53] = [
     (Bug::HeldEventsDoubled, "held", 200),
     (Bug::HeldWatchesLost, "held", 200),
     (Bug::HeldAcrossTrees, "held", 200),
-    (Bug::HeldTooLong, "held", 200),
     (Bug::UncertainWriteHeld, "held", 200),
     (Bug::ParkedReordered, "held", 200),
     (Bug::ParkedRepeated, "held", 200),
@@ -358,9 +366,24 @@ fn every_injectable_bug_is_covered() {
         Bug::LeaseIgnored,
         Bug::PingsTrusted,
         Bug::WriteUnannounced,
+        Bug::HeldTooLong,
         Bug::EndedSessionHeld,
         Bug::MovedSessionHeld,
         Bug::ForwardedAfterPause,
+        Bug::ProposedWriteRepeated,
+        Bug::LostMoveForgotten,
+        Bug::UnrecordedMovesIgnored,
+        Bug::MissedLeaderVouchedFor,
+        Bug::WokenLeaderAdmits,
+        Bug::LeaderLeftAlone,
+        Bug::SlowElectionIgnored,
+        Bug::HeldLessThanJava,
+        Bug::ShortSessionHeld,
+        Bug::GraceDenied,
+        Bug::UnrelayedReportConfirmed,
+        Bug::DoubtsIgnored,
+        Bug::AnyDoubtTrusted,
+        Bug::ExpiredWithoutQuorum,
         Bug::DeafLeaderStands,
         Bug::LonelyWinnerIgnored,
         Bug::StalledLeaderStays,

@@ -711,7 +711,14 @@ impl Peer {
         self.learn(out, Learner::lost);
     }
 
-    /// Reports that the leader has been silent for longer than it has agreed to.
+    /// Returns whether these servers could elect a leader.
+    pub fn could_elect(&self, takes_part: impl Fn(Sid) -> bool) -> bool {
+        let members = &self.config.members;
+        let has_oracle = self.may_lead_alone && members.voters().len() == 2 && !self.config.is_observer;
+        members.all_quorums(&takes_part) || has_oracle && takes_part(self.config.sid)
+    }
+
+    /// Leaves a leader that has been silent for longer than it has agreed to.
     pub fn leader_is_silent(&mut self, out: &mut Effects) {
         self.learn(out, |learner, effects| {
             learner.leave("the leader was silent for too long (silenceLimitMs)", effects);

@@ -4,64 +4,84 @@
 //! On all other links, only `syncLimit` applies. The rules and their reasons are in the crate's README.
 
 mod beat;
+mod doubt;
+mod leases;
+mod least;
+mod silence;
 mod times;
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Host, Stopped};
+use zebu_node::{Confirmation, Host, LearnerKey, Stopped};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Millis, Zxid};
 use zebu_zab::{Leader, LearnerId};
 
 use self::beat::Beat;
+use self::leases::LastReport;
+use self::least::Least;
+use self::silence::Opinions;
 pub use self::times::ContactTimes;
 use crate::fault::Fault;
 use crate::member::Member;
-use crate::outside::{Event, MemberRole, Outside};
+use crate::outside::{MemberRole, Outside};
 
 /// The bit in a learner's protocol version by which it offers to exchange beats.
-const EXCHANGES_BEATS: i32 = 0x2000;
+pub(crate) const EXCHANGES_BEATS: i32 = 0x2000;
 /// The delay of the first beats on a link. Learners that join together share them.
 const FIRST_BEATS_MS: u64 = 5;
+/// An election takes about this many syncs of a disk, one after the other, and as many round trips.
+const STEPS_OF_ELECTION: u64 = 8;
+/// Most reports of a learner that are remembered until they are confirmed. Forgetting one only delays a confirmation.
+const REPORTS_MAX: usize = 64;
 
 /// What a member knows of its contact with the other servers.
 #[derive(Debug)]
 pub(crate) struct Contact {
-    times: ContactTimes,
+    pub(crate) times: ContactTimes,
+    /// This server's limit for silence at present; 0 if only `syncLimit` applies.
+    limit_ms: u64,
     /// The link to the leader, once a beat has arrived on it.
     leader: Option<Link>,
     /// The links of the learners that have offered to exchange beats.
     learners: BTreeMap<LearnerId, Link>,
-    /// See [`zebu_node::Replica::confirm`]. It outlasts a role, because connections do.
-    confirmed_at: Option<Millis>,
+    /// When each learner last reported its sessions. An entry outlasts the link.
+    last_reports: BTreeMap<LearnerKey, LastReport>,
+    opinions: Opinions,
+    /// It outlasts a role, because connections do.
+    confirmation: Option<Confirmation>,
+    /// How old confirmations are when they arrive.
+    lag: Least,
+    /// How long a write to the log takes, and when the present one began.
+    disk: Least,
+    logging_since: Millis,
     checked_at: Millis,
     /// When to next check links and leases. `None` if there are neither.
     due: Option<Millis>,
 }
 
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Debug, Default)]
 struct Link {
     /// The other server's limit for silence.
     limit_ms: u64,
     heard_at: Millis,
-    /// The time in the learner's last beat, and when that beat arrived.
-    reported: Option<(Millis, Millis)>,
+    /// The times in the learner's latest beats, each with its arrival.
+    reports: VecDeque<(Millis, Millis)>,
 }
 
 impl Link {
-    /// Returns when the silence becomes too long: after the greater of the two servers' limits, if both have one.
-    fn deadline(&self, times: ContactTimes) -> Option<Millis> {
-        (self.limit_ms.min(times.silence_ms) > 0).then(|| self.heard_at.plus(self.limit_ms.max(times.silence_ms)))
+    /// Translates a leader's confirmation to the learner's clock. A delay on the way only makes the result earlier.
+    fn confirmation(&self, own: Millis) -> Option<Millis> {
+        let (time, arrived) = self.reports.back()?;
+        Some(Millis(time.0.saturating_sub(arrived.since(own))))
     }
 
-    /// Translates this server's confirmation to the learner's clock. A delay on the way only makes the result earlier.
-    fn confirmation(&self, own: Option<Millis>) -> Millis {
-        match (self.reported, own) {
-            (Some((time, arrived)), Some(own)) => Millis(time.0.saturating_sub(arrived.since(own))),
-            _ => Millis(0),
-        }
+    /// Returns the observer's last report that its master had passed on by the master's own confirmation.
+    fn relayed_confirmation(&self, own: Millis) -> Option<Millis> {
+        let relayed = self.reports.iter().rfind(|(_, arrived)| *arrived < own);
+        relayed.map(|(time, _)| *time)
     }
 }
 
@@ -74,10 +94,84 @@ impl Contact {
     pub(crate) fn end_links(&mut self) {
         self.leader = None;
         self.learners.clear();
+        self.last_reports.clear();
+        self.opinions = Opinions::default();
+    }
+
+    /// Notes that a write to the log begins.
+    pub(crate) const fn logs(&mut self, now: Millis) {
+        self.logging_since = now;
+    }
+
+    /// Notes that the write to the log is durable.
+    pub(crate) fn logged(&mut self, now: Millis) {
+        self.disk.add(now.since(self.logging_since), now);
+    }
+
+    fn confirmed_at(&self) -> Option<Millis> {
+        self.confirmation.map(|confirmation| confirmation.at)
+    }
+
+    fn usual_age_ms(&self) -> u64 {
+        // The delays of long links vary more.
+        self.lag.value() * 5 / 4 + self.times.pause_ms()
+    }
+
+    /// Returns whether the next confirmation is later than usual.
+    fn is_late(&self, now: Millis) -> bool {
+        self.confirmed_at()
+            .is_some_and(|at| now.since(at) > self.usual_age_ms())
+    }
+
+    /// Returns whether the next confirmation is so late that the other servers may soon elect a new leader.
+    fn is_overdue(&self, now: Millis) -> bool {
+        let limit_ms = if self.limit_ms == 0 {
+            self.times.sync_ms
+        } else {
+            self.limit_ms
+        };
+        self.is_late(now) && self.confirmed_at().is_some_and(|at| now.since(at) > limit_ms / 2)
+    }
+
+    /// Returns when the lease of the shortest session ends.
+    fn first_lapse(&self) -> Option<Millis> {
+        Some(self.confirmation?.end_of_lease(self.times.session_ms_min))
+    }
+
+    /// Raises the limit for silence to twice the time of an election. With slow disks or long links, replacing the leader
+    /// early would keep clients waiting for longer than the silence.
+    fn adapt_limit(&mut self, role: MemberRole) {
+        // A leader's confirmations take one round trip. Its learners get its limit.
+        let round_trip_ms = if role == MemberRole::Leader {
+            self.lag.value()
+        } else {
+            0
+        };
+        let election_ms = STEPS_OF_ELECTION.saturating_mul(self.disk.value() + round_trip_ms);
+        if self.times.silence_ms > 0 {
+            self.limit_ms = election_ms
+                .saturating_mul(2)
+                .min(self.times.sync_ms)
+                .max(self.times.silence_ms);
+        }
+    }
+
+    /// Returns when the silence on a link becomes too long: after the greater of the two limits, if both servers have one.
+    fn end_of_silence(&self, link: &Link) -> Option<Millis> {
+        (link.limit_ms.min(self.limit_ms) > 0).then(|| link.heard_at.plus(link.limit_ms.max(self.limit_ms)))
+    }
+
+    fn is_silent(&self, link: &Link, now: Millis) -> bool {
+        self.end_of_silence(link).is_some_and(|at| at <= now)
+    }
+
+    /// Returns whether several beats in a row are missing on a link.
+    const fn is_quiet(&self, link: &Link, now: Millis) -> bool {
+        now.since(link.heard_at) >= self.times.pause_ms()
     }
 
     fn beat(&self, time: Option<Millis>) -> Zxid {
-        let limit_ms = self.times.silence_ms;
+        let limit_ms = self.limit_ms;
         Beat { limit_ms, time }.encode()
     }
 
@@ -89,97 +183,49 @@ impl Contact {
     }
 
     fn plan_check(&mut self, now: Millis) {
-        let ContactTimes {
-            beat_ms, lease_ms_min, ..
-        } = self.times;
-        let lapse = self
-            .confirmed_at
-            .map(|at| at.plus(lease_ms_min).max(now.plus(beat_ms.div_ceil(2))));
-        let silence = self.leader.and_then(|link| link.deadline(self.times));
+        let beat_ms = self.times.beat_ms;
+        let again = now.plus(beat_ms.div_ceil(2));
+        let lapse = self.first_lapse().map(|at| at.max(again));
+        let silence = self.leader.as_ref().map(|link| {
+            let end = self.end_of_silence(link).filter(|end| *end > now);
+            let next_doubt = link.heard_at.plus(self.times.pause_ms()).max(again);
+            end.map_or(next_doubt, |end| end.min(next_doubt))
+        });
         // Normally the next ping comes first, so this costs no wake-up.
-        let routine = self.confirmed_at.map(|_| now.plus(2 * beat_ms));
+        let routine = self.confirmation.map(|_| now.plus(2 * beat_ms));
         self.checked_at = now;
         self.due = [lapse, silence, routine].into_iter().flatten().min();
     }
 }
 
 impl<O: Outside> Member<O> {
-    /// Turns on the limit for silence and the leases of sessions. Without them, a member behaves like a Java server.
-    /// Call this before [`Member::begin`].
+    /// Turns on the limit for silence, the leases of sessions and the leader's terms. Without them, a member behaves like
+    /// a Java server. Call this before [`Member::begin`].
     pub fn keep_contact(&mut self, times: ContactTimes) {
         self.peer.ping_every(times.beat_ms);
         self.contact = Some(Contact {
             times,
+            limit_ms: times.silence_ms,
             leader: None,
             learners: BTreeMap::new(),
-            confirmed_at: None,
+            last_reports: BTreeMap::new(),
+            opinions: Opinions::default(),
+            confirmation: None,
+            lag: Least::new(8, times.beat_ms / 2),
+            disk: Least::new(3, 0),
+            logging_since: Millis(0),
             checked_at: Millis(0),
             due: None,
         });
     }
 
-    /// Begins the leases of a server that has just synchronized with a quorum. Read-only sessions need none.
-    pub(crate) fn begin_leases(&mut self, out: &mut O, role: MemberRole) {
-        let now = out.host().mono();
-        self.close_lapsed(out, now);
-        let at = match role {
-            MemberRole::ReadOnly | MemberRole::Looking => None,
-            MemberRole::Leader => Some(now),
-            // The leader may have counted the timeouts of held clients for a while, and has no report of them yet.
-            MemberRole::Follower | MemberRole::Observer if self.node.has_connections() => {
-                self.contact.as_ref().and_then(|contact| contact.confirmed_at)
-            }
-            MemberRole::Follower | MemberRole::Observer => Some(now.plus(self.slack_ms())),
-        };
-        self.confirm(out, at);
-        if let Some(contact) = &mut self.contact {
-            contact.plan_check(now);
-        }
-    }
-
-    /// Leaders without beats ping twice in a tick. This much is added so that no lease ends within one tick. It is 0
-    /// unless `minSessionTimeout` is below its default.
-    fn slack_ms(&self) -> u64 {
-        let slack = |contact: &Contact| self.config.tick_ms.saturating_sub(contact.times.lease_ms_min);
-        self.contact.as_ref().map_or(0, slack)
-    }
-
-    fn confirm(&mut self, out: &mut O, at: Option<Millis>) {
-        let is_ignored = self.has(Fault::IgnoresLeases);
-        let Some(contact) = &mut self.contact else { return };
-        if core::mem::replace(&mut contact.confirmed_at, at) != at && !is_ignored {
-            out.host().read(|replica, _| replica.confirm(at));
-        }
-    }
-
-    fn close_lapsed(&mut self, out: &mut O, now: Millis) {
-        let Some(contact) = &self.contact else { return };
-        let unconfirmed_ms = contact.confirmed_at.map_or(0, |at| now.since(at));
-        if unconfirmed_ms < contact.times.lease_ms_min {
-            return;
-        }
-        let node = &self.node;
-        let lapsed = out
-            .host()
-            .read(|replica, outputs| node.close_lapsed(replica, now, outputs));
-        if !lapsed.is_empty() {
-            let connections = lapsed.len();
-            out.note(Event::LeasesLapsed {
-                connections,
-                unconfirmed_ms,
-            });
-        }
-        for conn in lapsed {
-            self.disconnected(out, conn);
-        }
-    }
-
     /// Closes the connections whose leases have ended, and gives up on silent servers.
     pub(crate) fn watch_contact(&mut self, out: &mut O) -> Result<(), Stopped> {
         if let Some(at) = self.peer.as_leader().and_then(Leader::confirmed_at) {
-            self.confirm(out, Some(at));
+            self.take_confirmation(out, at);
         }
         let (now, judges_pause) = (out.host().mono(), self.has(Fault::JudgesAfterPause));
+        let adapts_limit = !self.has(Fault::IgnoresSlowElections);
         let Some(contact) = &mut self.contact else {
             return Ok(());
         };
@@ -191,25 +237,20 @@ impl<O: Outside> Member<O> {
         if now.since(due) >= times.beat_ms && !judges_pause {
             contact.excuse(now.since(contact.checked_at), now);
         }
+        if adapts_limit {
+            contact.adapt_limit(self.role);
+        }
         self.note_transfers(out, now);
+        self.give_grace(now);
         self.close_lapsed(out, now);
-        let Some(contact) = &mut self.contact else {
-            return Ok(());
-        };
-        let is_silent = |link: &Link| link.deadline(times).is_some_and(|at| at <= now);
-        contact.learners.retain(|id, _| self.peer.has_learner(*id));
-        let silent = contact.learners.iter().filter(|(_, link)| is_silent(link));
-        self.peer
-            .learners_are_silent(&silent.map(|(id, _)| *id).collect::<Vec<_>>());
-        let has_lost_leader = contact.leader.take_if(|link| is_silent(link)).is_some();
-        if self.role == MemberRole::Looking && !self.node.has_connections() {
-            contact.confirmed_at = None;
+        self.watch_silence(out, now)?;
+        if let Some(contact) = &mut self.contact {
+            if self.role == MemberRole::Looking && !self.node.has_connections() {
+                contact.confirmation = None;
+            }
+            contact.plan_check(now);
         }
-        contact.plan_check(now);
-        match has_lost_leader {
-            true => self.ask_peer(out, |peer, _, effects| peer.leader_is_silent(effects)),
-            false => Ok(()),
-        }
+        Ok(())
     }
 
     /// Runs `write`, which keeps this server from sending until the disk is done. Meanwhile only `syncLimit` applies.
@@ -229,7 +270,7 @@ impl<O: Outside> Member<O> {
         };
         announce(out, 0);
         let result = write(out);
-        announce(out, contact.times.silence_ms);
+        announce(out, contact.limit_ms);
         result
     }
 
@@ -237,8 +278,11 @@ impl<O: Outside> Member<O> {
 
     /// Notes that messages of the leader have arrived.
     pub(crate) fn leader_heard(&mut self, now: Millis) {
-        if let Some(link) = self.contact.as_mut().and_then(|contact| contact.leader.as_mut()) {
+        if let Some(contact) = &mut self.contact
+            && let Some(link) = &mut contact.leader
+        {
             link.heard_at = now;
+            contact.opinions = Opinions::default();
         }
     }
 
@@ -262,20 +306,20 @@ impl<O: Outside> Member<O> {
         let Some(Beat { limit_ms, time }) = beat else {
             if contact.leader.is_none() {
                 // Such a leader says neither whether it hears this server, nor whether it has a quorum.
-                self.confirm(out, Some(now.plus(self.slack_ms())));
+                self.confirm_without_beats(out, now);
             }
             return false;
         };
         let link = Link {
             limit_ms,
             heard_at: now,
-            reported: None,
+            reports: VecDeque::new(),
         };
         if contact.leader.replace(link).is_none() {
             send_up(out, contact.beat(None));
         }
         if let Some(time) = time.filter(|time| time.0 > 0) {
-            self.confirm(out, Some(if trusts_pings { now } else { time.min(now) }));
+            self.take_confirmation(out, if trusts_pings { now } else { time.min(now) });
         }
         is_announcement
     }
@@ -317,20 +361,34 @@ impl<O: Outside> Member<O> {
                 let (Some(link), Some(beat)) = (contact.learners.get_mut(&id), Beat::decode(*zxid)) else {
                     return false;
                 };
-                if link.reported.is_none() {
+                if link.reports.is_empty() {
                     // The leases of the clients that the learner has held need a first report, and its confirmation.
                     self.peer.ping_by(out.host().mono().plus(FIRST_BEATS_MS));
                 }
                 link.limit_ms = beat.limit_ms;
-                link.reported = beat.time.map(|time| (time, out.host().mono())).or(link.reported);
+                link.reports.extend(beat.time.map(|time| (time, out.host().mono())));
+                if link.reports.len() > REPORTS_MAX {
+                    link.reports.pop_front();
+                }
                 beat.time.is_none()
             }
             _ => false,
         }
     }
 
-    /// Sends a message to a learner, with a beat if the message is a ping or lets the learner serve.
+    /// Returns whether this leader and one learner are a quorum.
+    fn is_quorum_with(&self, id: LearnerId) -> bool {
+        let sid = self.peer.as_leader().and_then(|leader| leader.sid_of(id));
+        let members = self.peer.members();
+        sid.is_some() && members.all_quorums(|voter| voter == self.config.sid || Some(voter) == sid)
+    }
+
+    /// Sends a message to a learner, with a beat if the message is a ping or lets the learner serve, and with the terms
+    /// if it ends the history.
     pub(crate) fn send_with_beat(&self, out: &mut O, id: LearnerId, message: &LeaderMessage<Bytes>) {
+        if matches!(message, LeaderMessage::NewLeader { .. }) {
+            self.agreements.send(out, id);
+        }
         let has_beat = matches!(message, LeaderMessage::Ping { .. } | LeaderMessage::UpToDate);
         let contact = self.contact.as_ref().filter(|_| has_beat);
         let Some((contact, link)) = contact.and_then(|contact| Some((contact, contact.learners.get(&id)?))) else {
@@ -340,7 +398,14 @@ impl<O: Outside> Member<O> {
             out.send_to_learner(id, message);
             None
         } else {
-            Some(link.confirmation(contact.confirmed_at))
+            let is_relayed = self.role != MemberRole::Leader && !self.has(Fault::ConfirmsUnrelayed);
+            let confirmation = contact.confirmed_at().and_then(|own| match is_relayed {
+                true => link.relayed_confirmation(own),
+                // No other leader can be elected without one of the two.
+                false if self.is_quorum_with(id) => link.reports.back().map(|(time, _)| *time),
+                false => link.confirmation(own),
+            });
+            Some(confirmation.unwrap_or(Millis(0)))
         };
         let zxid = contact.beat(time);
         out.send_to_learner(id, &LeaderMessage::Ping { zxid });

@@ -1,6 +1,6 @@
 //! The limit for silence, and the intervals that follow from it.
 
-use zebu_node::lease_ms;
+use zebu_node::plain_lease_ms;
 
 /// Least default limit for silence. Busy machines pause processes for some hundred milliseconds.
 const DEFAULT_SILENCE_MS_MIN: u64 = 1000;
@@ -14,7 +14,11 @@ pub struct ContactTimes {
     pub(super) silence_ms: u64,
     /// The interval between this server's pings.
     pub(super) beat_ms: u64,
-    /// The lease of the shortest session.
+    /// `syncLimit`.
+    pub(crate) sync_ms: u64,
+    /// `minSessionTimeout`.
+    pub(super) session_ms_min: u64,
+    /// The lease of the shortest session under a leader without beats.
     pub(super) lease_ms_min: u64,
 }
 
@@ -27,14 +31,21 @@ impl ContactTimes {
             Some(0) => 0,
             Some(ms) => ms.max(4 * BEAT_MS_MIN).min(sync_ms),
         };
-        // A confirmation can be four beats old when it is renewed on an observer behind a follower.
+        // A confirmation can be five beats old when it is renewed on an observer behind a follower.
         let for_leases = session_ms_min / 12;
         let for_silence = if silence_ms == 0 { u64::MAX } else { silence_ms / 8 };
         Self {
             silence_ms,
+            sync_ms,
+            session_ms_min,
             beat_ms: for_leases.min(for_silence).max(BEAT_MS_MIN).min(tick_ms / 2).max(1),
-            lease_ms_min: lease_ms(session_ms_min),
+            lease_ms_min: plain_lease_ms(session_ms_min),
         }
+    }
+
+    /// Returns the longest time between two beats that is no sign of trouble.
+    pub(crate) const fn pause_ms(&self) -> u64 {
+        3 * self.beat_ms
     }
 }
 

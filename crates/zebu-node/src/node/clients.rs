@@ -1,16 +1,17 @@
 //! The connection table, which holds each connection's session and pending requests.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use zebu_proto::txn::{Txn, TxnRecord};
+use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{Epoch, Millis, SessionId, Zxid};
 use zebu_tree::Tree;
 
-use super::hold::shows_move;
+use super::moves::shows_move;
 use super::requests::{Abandoned, PendingKind, Queued, Requester, answers};
 use crate::connection::{Close, ConnId, Connection, Outputs};
-use crate::session::{Expired, SessionTracker};
+use crate::session::{Expired, SessionHandle, SessionTracker};
 
 /// Index of a connection in the list of clients.
 pub(super) type Key = usize;
@@ -27,6 +28,10 @@ pub(super) struct Client<C> {
     /// Whether the history shows that the session has a newer connection. Only the current leader would refuse the
     /// writes of this one.
     pub(super) has_moved: bool,
+    /// The transaction of the current epoch that records the session's move to this connection, or [`Zxid::ZERO`].
+    pub(super) moved_at: Zxid,
+    /// `false` if the connection has outlived a leader that did not record moves. Its client may have left long ago.
+    pub(super) may_write: bool,
 }
 
 impl<C> Client<C> {
@@ -104,6 +109,22 @@ impl<C: Connection> Clients<C> {
         }
     }
 
+    /// Makes the sessions local again whose upgrade was lost with its leader. Their writes will upgrade them again.
+    pub(super) fn undo_lost_upgrades(&mut self) {
+        for session in self.bound.keys() {
+            if self.sessions.handle(*session).is_some_and(|handle| handle.is_local())
+                && let Some(handle) = self.sessions.release(*session)
+            {
+                self.local.adopt(handle);
+            }
+        }
+    }
+
+    /// Returns the handle of a global or local session.
+    pub(super) fn handle(&self, session: SessionId) -> Option<&Arc<SessionHandle>> {
+        self.sessions.handle(session).or_else(|| self.local.handle(session))
+    }
+
     /// Adds a connection and makes it the session's active connection. `last` is the latest transaction known to this
     /// server.
     pub(super) fn admit(&mut self, conn: &C, session: SessionId, last: Zxid) -> Key {
@@ -113,6 +134,8 @@ impl<C: Connection> Clients<C> {
             queue: VecDeque::new(),
             is_cut_off: false,
             has_moved: false,
+            moved_at: Zxid::ZERO,
+            may_write: true,
         });
         let key = match self.free.pop() {
             Some(key) => {
@@ -161,6 +184,10 @@ impl<C: Connection> Clients<C> {
         self.slots.iter().flatten()
     }
 
+    pub(super) fn keys(&self) -> Vec<Key> {
+        self.keys.values().copied().collect()
+    }
+
     pub(super) fn key(&self, conn: ConnId) -> Option<Key> {
         self.keys.get(&conn).copied()
     }
@@ -185,18 +212,41 @@ impl<C: Connection> Clients<C> {
         Some((key, self.get(key)?))
     }
 
+    /// Returns the client of a transaction's session, if it was connected to this server before the transaction was made.
+    #[inline]
+    pub(super) fn of_session_since(&mut self, header: &TxnHeader) -> Option<(Key, &mut Client<C>)> {
+        let key = self.key(*self.bound.get(&header.session)?)?;
+        let client = self.get_mut(key).filter(|client| client.since < header.zxid)?;
+        Some((key, client))
+    }
+
+    /// Confirms the syncs of a held client that come before the write which has caused `record`, and returns that client.
+    /// The history before a write contains everything that was acknowledged before the write was sent.
+    pub(super) fn confirm_syncs_before(&mut self, record: &TxnRecord, epoch: Epoch) -> Option<Key> {
+        let (key, client) = self.of_session_since(&record.header)?;
+        let at = client.queue.iter().position(|queued| queued.kind.needs_transaction())?;
+        let write = &client.queue[at];
+        if record.header.zxid.epoch() > epoch || !answers(record, write.xid, write.op) {
+            return None;
+        }
+        for queued in client.queue.range_mut(..at) {
+            if let PendingKind::Sync { due: due @ None, .. } = &mut queued.kind {
+                *due = Some(Zxid::ZERO);
+            }
+        }
+        Some(key)
+    }
+
     /// Returns the client whose oldest request has caused `record`, and notes if the record shows instead that the
     /// session has moved. `epoch` is that of the leader which has received the requests.
     pub(super) fn requester_of(&mut self, record: &TxnRecord, epoch: Epoch) -> Option<Requester> {
         let header = &record.header;
-        let key = self.key(*self.bound.get(&header.session)?)?;
-        let client = self.get_mut(key).filter(|client| client.since < header.zxid)?;
+        let (key, client) = self.of_session_since(header)?;
         let asked = client.queue.front().filter(|front| match &front.kind {
             PendingKind::Connect { session, .. } => {
                 *session == header.session && matches!(record.txn, Txn::CreateSession { .. })
             }
-            PendingKind::Write(_) => header.zxid.epoch() <= epoch && answers(record, front.xid, front.op),
-            _ => false,
+            kind => kind.needs_transaction() && header.zxid.epoch() <= epoch && answers(record, front.xid, front.op),
         });
         client.has_moved |= asked.is_none() && shows_move(record);
         asked.map(|front| Requester {
@@ -264,6 +314,8 @@ impl<C: Connection> Clients<C> {
             return false;
         };
         let Some(key) = self.key(conn) else { return true };
+        // A sync is not answered before the session's move is committed.
+        let wanted = self.get(key).map_or(wanted, |client| wanted.max(client.moved_at));
         let waiting = self.get_mut(key).and_then(|client| {
             client.queue.iter_mut().find_map(|queued| match &mut queued.kind {
                 PendingKind::Sync { due: due @ None, .. } | PendingKind::EarlierWrites { due: due @ None } => Some(due),

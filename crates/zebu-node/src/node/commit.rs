@@ -14,7 +14,7 @@ use super::connect::response;
 use super::deciding::Deciding;
 use super::history::InFlight;
 use super::hold::HoldFault;
-use super::reply::encode_reply;
+use super::reply::{Create2Elements, encode_reply};
 use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
 use crate::connection::{Answered, Close, ConnId, Connection, Outputs};
@@ -124,9 +124,15 @@ impl<C: Connection> Node<C> {
         let InFlight { record, requester } = in_flight;
         let zxid = record.header.zxid;
         let common = &mut self.common;
+        if matches!(self.duty, Duty::Looking) && zxid.epoch() <= common.hold.epoch {
+            common.hold.end_of_epoch = zxid;
+            if let Some(key) = common.clients.confirm_syncs_before(record, common.hold.epoch) {
+                common.answer_reads(key, replica, watches, outputs);
+            }
+        }
         let requester = match &mut self.duty {
             Duty::Learning(learning) => learning.requester_of(&mut common.clients, record),
-            Duty::Looking => common.clients.requester_of(record, common.history.begun.epoch()),
+            Duty::Looking => common.clients.requester_of(record, common.hold.epoch),
             Duty::Deciding(_) | Duty::ReadOnly => *requester,
         };
         let mut notifier = WatchNotifier {
@@ -166,6 +172,11 @@ impl<C: Connection> Node<C> {
         if let (Duty::Learning(learning), Txn::CreateSession { timeout_ms }) = (&self.duty, &record.txn) {
             common.learn_of_session(record.header.session, *timeout_ms, learning.seen_at);
         }
+        if let Txn::CreateSession { .. } = record.txn
+            && let Some(handle) = common.clients.sessions.handle(record.header.session)
+        {
+            handle.set_local(false);
+        }
         if marks_session {
             self.session_marked(&record.header, outputs);
         }
@@ -197,6 +208,7 @@ impl<C: Connection> Node<C> {
                     leading.recently_ended.add(session);
                 }
                 leading.owners.remove(&session);
+                leading.postponed_moves.remove(&session);
             }
             Duty::Learning(learning) => learning.session_closed(session),
             Duty::Looking if common.has(HoldFault::KeepsEnded) => return,
@@ -257,6 +269,14 @@ impl<C: Connection> Common<C> {
         };
         let Some(queued) = client.next() else { return };
         let zxid = record.header.zxid;
+        let mut reply = |conn: &C, create2: &Create2Elements| {
+            outputs.send(conn, |rope| {
+                encode_reply(queued.xid, zxid, &record.txn, create2, outcome, rope)
+            });
+            if queued.op == OpCode::CloseSession.code() {
+                outputs.close(conn, Close::AfterOutput);
+            }
+        };
         match queued.kind {
             PendingKind::Connect { session, read_only } => {
                 let conn = client.conn.clone();
@@ -268,20 +288,19 @@ impl<C: Connection> Common<C> {
                 }
                 return;
             }
+            PendingKind::Claim if matches!(record.txn, Txn::Error { .. }) => {
+                client.has_moved = true;
+                return outputs.close(&client.conn, Close::Now);
+            }
+            PendingKind::Claim => return outputs.caught_up(&client.conn),
             // The client has moved to another server. Close this connection so that its remaining requests cannot take
             // effect after those sent to the other server. Source: `FinalRequestProcessor`, ZOOKEEPER-710.
-            PendingKind::Write(_) if is_moved(&record.txn) => {
+            PendingKind::Write(_) | PendingKind::Forwarded(_) if is_moved(&record.txn) => {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
-            PendingKind::Write(create2) => {
-                outputs.send(&client.conn, |rope| {
-                    encode_reply(queued.xid, zxid, &record.txn, &create2, outcome, rope)
-                });
-                if queued.op == OpCode::CloseSession.code() {
-                    outputs.close(&client.conn, Close::AfterOutput);
-                }
-            }
+            PendingKind::Write(create2) => reply(&client.conn, &create2),
+            PendingKind::Forwarded(write) => reply(&client.conn, &Create2Elements::of(queued.op, &write.body)),
             PendingKind::Read { .. }
             | PendingKind::Sync { .. }
             | PendingKind::Refused(_)
@@ -350,7 +369,11 @@ impl<C: Connection> Common<C> {
                     outputs.caught_up(conn);
                     continue;
                 }
-                PendingKind::Dropped | PendingKind::Write(_) | PendingKind::Connect { .. } => {}
+                PendingKind::Dropped
+                | PendingKind::Write(_)
+                | PendingKind::Forwarded(_)
+                | PendingKind::Claim
+                | PendingKind::Connect { .. } => {}
             }
             outputs.answered(
                 conn,

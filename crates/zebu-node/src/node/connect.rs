@@ -3,8 +3,9 @@
 use alloc::sync::Arc;
 
 use zebu_proto::client::ConnectResponse;
+use zebu_proto::quorum::Resumption;
 use zebu_proto::session::password;
-use zebu_proto::{Millis, OpCode, SessionId, Xid};
+use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::Key;
 use super::learn::Learning;
@@ -36,13 +37,18 @@ impl<C: Connection> Node<C> {
             .timeout_ms
             .max(common.config.session_timeout_ms_min)
             .min(common.config.session_timeout_ms_max);
-        if !replica.has_lease(timeout_ms.unsigned_abs().into(), now.mono) {
-            // This server is cut off. Whatever it knows of the session may be out of date.
-            return outputs.close(conn, Close::Now);
-        }
         let is_new = request.session == SessionId::NONE;
         let is_local = common.clients.local.is_live(request.session);
         let makes_local = common.config.local_sessions && !self.duty.is_alone();
+        let is_global = if is_new { !makes_local } else { !is_local };
+        if is_global
+            && !replica
+                .leases()
+                .cover_timeout(timeout_ms.unsigned_abs().into(), now.mono)
+        {
+            // This server is cut off. Whatever it knows of the session may be out of date.
+            return outputs.close(conn, Close::Now);
+        }
         match &mut self.duty {
             // Close the connection, because sessions cannot be created or resumed without a leader.
             Duty::Looking => outputs.close(conn, Close::Now),
@@ -88,15 +94,7 @@ impl<C: Connection> Common<C> {
             session,
             read_only: request.read_only,
         };
-        let queued = Queued {
-            xid: Xid(0),
-            op: OpCode::CreateSession.code(),
-            received: now.mono,
-            received_ns: 0,
-            taken: now.mono,
-            bytes: 0,
-            kind,
-        };
+        let queued = Queued::own(Xid(0), OpCode::CreateSession, kind, now.mono);
         self.clients.enqueue(key, queued);
         let requester = Requester {
             key,
@@ -108,20 +106,32 @@ impl<C: Connection> Common<C> {
 
     /// Resumes a session on `conn`, and closes the session's previous connection.
     ///
-    /// `read_only` is copied into the connect response. On a follower or observer, `learning` tracks the requests that
-    /// were forwarded to the leader. In other roles, it is `None`.
+    /// `read_only` is copied into the connect response. `resumption` is `None` for a local session, and under a leader that
+    /// does not send it. On a follower or observer, `learning` tracks the requests that were forwarded to the leader. In
+    /// other roles, it is `None`.
     pub(super) fn resume(
         &mut self,
         conn: &C,
         handle: &Arc<SessionHandle>,
         read_only: Option<bool>,
+        resumption: Option<Resumption>,
         learning: Option<&mut Learning<C>>,
         outputs: &mut impl Outputs<C>,
     ) {
         let session = handle.id();
         self.clients.close(session, outputs);
         let key = self.admit(conn, session);
-        if self.queue_catch_up(conn, key, session, learning) {
+        if let (Some(resumption), Some(client)) = (resumption, self.clients.get_mut(key)) {
+            client.since = client.since.max(resumption.since);
+            // A connection whose move is not recorded cannot be told from an older one after a change of leader.
+            client.has_moved = !resumption.is_recorded;
+            client.moved_at = if resumption.is_recorded {
+                resumption.since
+            } else {
+                Zxid::ZERO
+            };
+        }
+        if self.queue_catch_up(conn, key, session, resumption, learning) {
             outputs.begin_catch_up(conn);
         }
         outputs.established(conn, handle, &response(handle, read_only));
@@ -133,8 +143,15 @@ impl<C: Connection> Common<C> {
     /// This lets the client find out reliably whether its last write succeeded. For example, a client that was creating
     /// a lock node looks for that node after reconnecting. If the read overtook the create, the client would create a
     /// second lock node and never delete the first.
-    fn queue_catch_up(&mut self, conn: &C, key: Key, session: SessionId, learning: Option<&mut Learning<C>>) -> bool {
-        let due = match learning.filter(|learning| learning.has_left_behind(session)) {
+    fn queue_catch_up(
+        &mut self,
+        conn: &C,
+        key: Key,
+        session: SessionId,
+        resumption: Option<Resumption>,
+        learning: Option<&mut Learning<C>>,
+    ) -> bool {
+        let due = match learning.filter(|learning| resumption.is_none() && learning.has_left_behind(session)) {
             // The session's earlier writes may still be in transit to the leader. Wait for them by sending a `sync`,
             // which the leader replies to only after it has handled them.
             Some(learning) => {
@@ -143,22 +160,16 @@ impl<C: Connection> Common<C> {
                 None
             }
             None => {
-                let Some(last) = self.history.last_in_flight(session) else {
+                let at_leader = resumption.map(|resumption| resumption.last_write);
+                let last = self.history.last_write_in_flight(session).max(at_leader);
+                let Some(last) = last.filter(|last| *last > self.history.applied) else {
                     return false;
                 };
                 self.clients.await_transaction(key, last);
                 Some(last)
             }
         };
-        let queued = Queued {
-            xid: Xid(0),
-            op: OpCode::Sync.code(),
-            received: Millis(0),
-            received_ns: 0,
-            taken: Millis(0),
-            bytes: 0,
-            kind: PendingKind::EarlierWrites { due },
-        };
+        let queued = Queued::own(Xid(0), OpCode::Sync, PendingKind::EarlierWrites { due }, Millis(0));
         self.clients.enqueue(key, queued);
         true
     }

@@ -1,12 +1,12 @@
 //! Logic specific to leaders and standalone servers: creating and closing sessions, and handling requests from
 //! learners. Requests from the server's own clients are handled in [`super::requests`].
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use zebu_proto::quorum::QuorumConfig;
-use zebu_proto::{SessionId, Xid, Zxid};
+use zebu_proto::quorum::{QuorumConfig, Resumption};
+use zebu_proto::{SessionId, Xid};
 use zebu_tree::Pending;
 
 use super::closing::Endings;
@@ -45,6 +45,8 @@ pub(super) struct Deciding {
 pub(super) struct Leading {
     /// The server to which each session's client was last connected.
     pub(super) owners: BTreeMap<SessionId, Owner>,
+    /// The sessions that have moved while the disk had no room for the record.
+    pub(super) postponed_moves: BTreeSet<SessionId>,
     /// Recently closed global sessions. Learners may not know yet that they are closed.
     pub(super) recently_ended: RecentlyEndedSessions,
     pub(super) membership: Membership,
@@ -60,6 +62,7 @@ impl Leading {
     pub(super) fn new(config: &NodeConfig, membership: Membership) -> Self {
         Self {
             owners: BTreeMap::new(),
+            postponed_moves: BTreeSet::new(),
             recently_ended: RecentlyEndedSessions::new(config),
             membership,
             reconfig: None,
@@ -84,13 +87,9 @@ impl Deciding {
 
     /// Records that a session's client is connected to this server.
     pub(super) fn owned_here(&mut self, session: SessionId) {
-        self.set_owner(session, Owner::Here);
-    }
-
-    fn set_owner(&mut self, session: SessionId, owner: Owner) {
         // Only a leader tracks which server owns each session. A standalone server owns them all.
         if let Some(leading) = &mut self.leading {
-            leading.owners.insert(session, owner);
+            leading.owners.insert(session, Owner::Here);
         }
     }
 
@@ -138,9 +137,15 @@ impl Deciding {
         let Some(handle) = renewed else {
             return refuse(conn, request.read_only, false, outputs);
         };
-        self.record_move(common, session, now);
-        self.owned_here(session);
-        common.resume(conn, &handle, request.read_only.map(|_| false), None, outputs);
+        let resumption = Some(self.move_session(common, session, Owner::Here, now));
+        common.resume(
+            conn,
+            &handle,
+            request.read_only.map(|_| false),
+            resumption,
+            None,
+            outputs,
+        );
     }
 
     /// Closes sessions that own ephemeral nodes but are missing from the session tracker.
@@ -208,12 +213,11 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Handles a learner's request to resume a client's session. Returns whether the session still exists, and if so
-    /// makes the learner its owner.
+    /// Handles a learner's request to resume a client's session. Makes the learner its owner, and returns where the new
+    /// connection begins in the history. Returns `None` if the session does not exist.
     ///
-    /// The caller must not reply to the learner until it has sent the results of the session's in-flight transactions
-    /// ([`Node::look_up_in_flight`]). Otherwise the learner could mistake one of those results for the reply to the
-    /// client's next request.
+    /// A learner that does not get the result could mistake an earlier write for the reply to the client's next request. It
+    /// must not be answered before [`Resumption::last_write`] is committed.
     ///
     /// Source: `LearnerHandler`, `LeaderZooKeeperServer.checkIfValidGlobalSession`.
     pub fn learner_revalidates(
@@ -223,32 +227,15 @@ impl<C: Connection> Node<C> {
         timeout_ms: i32,
         now: Now,
         outputs: &mut impl Outputs<C>,
-    ) -> bool {
+    ) -> Option<Resumption> {
         let Duty::Deciding(deciding @ Deciding { leading: Some(_), .. }) = &mut self.duty else {
-            return false;
+            return None;
         };
         let clients = &mut self.common.clients;
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-        let is_valid = clients.sessions.renew(session, timeout_ms, now.mono).is_some();
-        if is_valid {
-            clients.close(session, outputs);
-            deciding.record_move(&mut self.common, session, now);
-            deciding.set_owner(session, Owner::Learner(learner));
-        }
-        is_valid
-    }
-
-    /// Returns the zxid of the session's last transaction that has been prepared but not yet applied. Takes `&mut self`
-    /// because the lookup first updates an index of such transactions.
-    pub fn look_up_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
-        self.common.history.last_in_flight(session)
-    }
-
-    /// Records a learner's report that a session's client was active.
-    pub fn active_on_learner(&self, session: SessionId, now: Now) {
-        if let Some(handle) = self.common.clients.sessions.handle(session) {
-            handle.touch(now.mono);
-        }
+        clients.sessions.renew(session, timeout_ms, now.mono)?;
+        clients.close(session, outputs);
+        Some(deciding.move_session(&mut self.common, session, Owner::Learner(learner), now))
     }
 
     /// Returns how many `sync` requests this leader has received from its own clients since the last call. The caller

@@ -11,7 +11,6 @@ use alloc::vec::Vec;
 
 use zebu_proto::acl::{AclList, RequestedAcl};
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
-use zebu_proto::jute::DecodeError;
 use zebu_proto::{CreateMode, ErrorCode, OpCode};
 use zebu_tree::{is_too_deep, quota};
 
@@ -21,18 +20,7 @@ use zebu_tree::{is_too_deep, quota};
 /// # Errors
 /// Returns the error code for the client if the request must not be forwarded to any leader.
 pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCode> {
-    safe_for_any_leader(op, Request::decode(op, body), body)
-}
-
-/// Like [`for_any_leader`], but for callers that have already decoded `body` into `request`.
-///
-/// Returns a body that cannot crash or hang a Java leader, or an error code if the request must not be forwarded.
-pub(super) fn safe_for_any_leader<'a>(
-    op: OpCode,
-    request: Result<Request<'_>, DecodeError>,
-    body: &'a [u8],
-) -> Result<Cow<'a, [u8]>, ErrorCode> {
-    match request {
+    match Request::decode(op, body) {
         // If a multi cannot be decoded, forward an empty body in its place so that the client gets a reply. Some
         // leaders never respond to a malformed multi, but all of them respond to an empty body with an error
         // transaction.

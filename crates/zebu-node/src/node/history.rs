@@ -170,8 +170,8 @@ impl History {
         }
     }
 
-    /// Returns the session's most recent unapplied transaction.
-    pub(super) fn last_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
+    /// Returns the session's most recent unapplied transaction that is not the record of a move.
+    pub(super) fn last_write_in_flight(&mut self, session: SessionId) -> Option<Zxid> {
         self.sessions_in_flight.last_of(session, &self.in_flight, self.applied)
     }
 }

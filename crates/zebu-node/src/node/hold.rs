@@ -1,43 +1,64 @@
 //! Decides which connections outlive a change of leader. The README of `zebu-member` explains the rules.
 //!
 //! Held connections keep their queues and watches. Transactions are applied as usual, and matched to the writes in
-//! flight as on a learner, but all output is [`Withheld`].
+//! flight as on a learner, but all output is [`Withheld`]. What is left in the queues goes to the next leader (`repeat`).
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
-use zebu_proto::txn::{Txn, TxnRecord};
-use zebu_proto::{ErrorCode, SessionId, Xid};
+use zebu_proto::{Epoch, Zxid};
 
-use super::clients::{Client, Clients};
-use super::commit::is_moved;
-use super::deciding::Deciding;
-use super::requests::{Abandoned, PendingKind};
+use super::clients::{Client, Clients, Key};
+use super::hold_report::{HoldReport, Loss};
+use super::moves::shows_move;
+use super::requests::{Abandoned, PendingKind, answers};
 use super::withheld::Withheld;
-use super::{Common, Duty, Node, Now, Owner};
+use super::{Common, Duty, Node, Now};
 use crate::connection::{Close, Connection, Outputs};
-use crate::room::Shortage;
+use crate::read::Replica;
 use crate::session::SessionTracker;
-
-/// The xid of the transaction that records a session's move to a new connection. No client uses this xid.
-const MOVE_XID: Xid = Xid(i32::MIN);
 
 /// A rule for held connections that the simulator can break, with the `faults` cargo feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HoldFault {
     /// Replies and events are sent before a leader has confirmed their transactions.
     SendsEarly,
-    /// A connection continues although one of its writes is not in the history.
+    /// A connection continues, but its writes that are not in the history are not forwarded again.
     KeepsUncertain,
     /// A connection continues although its session has ended.
     KeepsEnded,
+    /// After a return to the same leader, the writes that it has already proposed are forwarded again.
+    RepeatsProposed,
+    /// A move that was lost with its leader is not recorded again.
+    ForgetsLostMove,
+    /// A held connection writes although a leader has not recorded moves.
+    TrustsAnyLeader,
+}
+
+/// What a server knows about the leader under which its held clients continue.
+#[derive(Clone, Copy, Debug)]
+pub struct NextLeader {
+    /// The leader's epoch.
+    pub epoch: Epoch,
+    /// Whether the history shows every move that happened under earlier leaders while the clients were connected.
+    pub has_all_moves: bool,
+    /// Whether the leader records moves, and so checks claims.
+    pub records_moves: bool,
+    /// Whether this server has received all that the leader has proposed. Observers receive only what is committed.
+    pub has_proposals: bool,
+}
+
+/// The state of the current hold.
+#[derive(Default)]
+pub(super) struct Hold {
+    /// The epoch in which the clients were last served.
+    pub(super) epoch: Epoch,
+    /// The last applied transaction of that epoch. Under another leader, all later ones of that epoch are lost for good.
+    pub(super) end_of_epoch: Zxid,
+    pub(super) report: HoldReport,
 }
 
 impl<C: Connection> Node<C> {
-    /// Makes this server, whenever it leads, record in the history that a session has a new connection.
-    pub const fn record_moves(&mut self, records_moves: bool) {
-        self.common.records_moves = records_moves;
-    }
-
     /// Injects a fault.
     #[cfg(feature = "faults")]
     pub const fn put_in(&mut self, fault: HoldFault) {
@@ -47,13 +68,27 @@ impl<C: Connection> Node<C> {
     /// Like [`Node::end_role`], but keeps the connections that may continue under the next leader, and at most
     /// `bytes_max` bytes of output for them.
     ///
-    /// Pass no requests until the hold ends: with [`Node::resume_clients`], or with [`Node::end_role`], which must be
+    /// Pass no requests until the hold ends: with [`Node::resume_clients`], or with [`Node::end_hold`], which must be
     /// called before the tree is replaced.
     pub fn hold_clients(&mut self, bytes_max: usize, outputs: &mut impl Outputs<C>) -> Abandoned {
         let mut abandoned = self.leave_duty(outputs);
-        let is_arriving =
-            |_: &Clients<C>, client: &Client<C>| client.queue.iter().any(|queued| !queued.kind.is_request());
-        self.dismiss(is_arriving, Close::Now, &mut abandoned, outputs);
+        let history = &self.common.history;
+        self.common.hold = Hold {
+            epoch: history.begun.epoch(),
+            end_of_epoch: history.applied,
+            report: HoldReport::default(),
+        };
+        let is_arriving = |kind: &PendingKind| {
+            matches!(
+                kind,
+                PendingKind::Connect { .. } | PendingKind::EarlierWrites { due: None }
+            )
+        };
+        let loss = |_: &Common<C>, _, client: &Client<C>| {
+            let mut queue = client.queue.iter();
+            queue.any(|queued| is_arriving(&queued.kind)).then_some(Loss::Handshake)
+        };
+        self.dismiss(loss, Close::Now, &mut abandoned, outputs);
         self.withheld = Some(Withheld::new(bytes_max));
         abandoned
     }
@@ -64,78 +99,162 @@ impl<C: Connection> Node<C> {
         self.withheld.as_ref().is_some_and(Withheld::is_complete)
     }
 
-    /// Sends the held clients their output, and closes the connections that cannot continue. Call this right after the
-    /// next role has begun, before any read is answered.
+    /// Like [`Node::end_role`], and counts the connections as lost.
+    pub fn end_hold(&mut self, why: Loss, outputs: &mut impl Outputs<C>) -> Abandoned {
+        self.common.hold.report.lose(why, self.common.clients.all().count());
+        self.end_role(outputs)
+    }
+
+    /// Returns what has become of the connections in the hold that has just ended.
+    pub fn take_hold_report(&mut self) -> HoldReport {
+        core::mem::take(&mut self.common.hold.report)
+    }
+
+    /// Sends the held clients their output, closes the connections that cannot continue, and repeats the unanswered
+    /// requests of the others. Call this right after the next role has begun, before any read is answered.
     ///
     /// # Panics
     /// If clients are held, but [`Node::may_resume_clients`] is false.
-    pub fn resume_clients(&mut self, now: Now, outputs: &mut impl Outputs<C>) -> Abandoned {
+    pub fn resume_clients(
+        &mut self,
+        replica: &Replica,
+        leader: NextLeader,
+        now: Now,
+        outputs: &mut impl Outputs<C>,
+    ) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some(withheld) = self.withheld.take() else {
             return abandoned;
         };
         assert!(withheld.is_complete(), "no client continues after a lost event");
-        let keeps_ended = self.common.has(HoldFault::KeepsEnded);
-        let keeps_uncertain = self.common.has(HoldFault::KeepsUncertain);
-        self.dismiss(|_, client| client.has_moved, Close::Now, &mut abandoned, outputs);
+        let proposed = self.common.count_proposed();
+        let has_moved = |_: &Common<C>, _, client: &Client<C>| client.has_moved.then_some(Loss::Moved);
+        self.dismiss(has_moved, Close::Now, &mut abandoned, outputs);
         withheld.deliver(outputs);
-        let must_close = |clients: &Clients<C>, client: &Client<C>| {
-            let session = client.conn.session();
-            let is_live = clients.sessions.is_live(session) || clients.local.is_live(session);
-            let is_served = is_live && clients.is_bound(session, client.conn.id()) && !client.is_cut_off;
-            let is_uncertain = client.queue.iter().any(|queued| queued.kind.needs_transaction());
-            !is_served && !keeps_ended || is_uncertain && !keeps_uncertain
-        };
-        self.dismiss(must_close, Close::AfterOutput, &mut abandoned, outputs);
-        self.take_over_clients(now);
+        if !leader.has_all_moves && !self.common.has(HoldFault::TrustsAnyLeader) {
+            self.common.clients.forbid_global_writes();
+        }
+        let proposed_of = |key| proposed.get(&key).copied().unwrap_or(0);
+        let loss = |common: &Common<C>, key, client: &Client<C>| common.loss_of(client, proposed_of(key), leader);
+        self.dismiss(loss, Close::AfterOutput, &mut abandoned, outputs);
+        self.take_over_sessions(leader, now);
+        for key in self.common.clients.keys() {
+            self.repeat_requests(replica, key, proposed_of(key), leader, now, outputs);
+        }
+        let Common { clients, hold, .. } = &mut self.common;
+        hold.report.kept = clients.all().count();
+        hold.report.kept_for_reads = clients.all().filter(|client| !client.may_write).count();
         abandoned
     }
 
-    /// Closes and forgets some of the held connections.
+    /// Closes and forgets the held connections for which `loss` returns a reason.
     fn dismiss(
         &mut self,
-        is_dismissed: impl Fn(&Clients<C>, &Client<C>) -> bool,
+        loss: impl Fn(&Common<C>, Key, &Client<C>) -> Option<Loss>,
         close: Close,
         abandoned: &mut Abandoned,
         outputs: &mut impl Outputs<C>,
     ) {
-        let clients = &mut self.common.clients;
-        let dismissed = clients.all().filter(|client| is_dismissed(clients, client));
-        for conn in dismissed.map(|client| client.conn.id()).collect::<Vec<_>>() {
-            if let Some((client, _)) = clients.remove(conn) {
+        let common = &mut self.common;
+        for key in common.clients.keys() {
+            let client = common.clients.get(key);
+            let lost = client.and_then(|client| Some((client.conn.id(), loss(common, key, client)?)));
+            if let Some((conn, why)) = lost
+                && let Some((client, _)) = common.clients.remove(conn)
+            {
                 outputs.close(&client.conn, close);
                 client.abandon(abandoned);
+                common.hold.report.lose(why, 1);
             }
         }
     }
 
-    /// Enters the connections that continue into the state of the new role, and repeats their unconfirmed syncs.
-    fn take_over_clients(&mut self, now: Now) {
-        let clients = &mut self.common.clients;
-        let mut local = SessionTracker::new(self.common.config.tick_ms);
-        let mut syncs = Vec::new();
-        for client in clients.all() {
-            let session = client.conn.session();
-            // A local session ends unless its connection continues: its last writes could no longer be awaited.
-            if let Some(handle) = clients.local.handle(session) {
+    /// Enters the sessions of the connections that continue into the state of the new role.
+    fn take_over_sessions(&mut self, leader: NextLeader, now: Now) {
+        let Common {
+            clients, hold, config, ..
+        } = &mut self.common;
+        let mut local = SessionTracker::new(config.tick_ms);
+        // Under the same leader, the last writes of a closed connection could still take effect, and could no longer be
+        // awaited. So a local session then ends unless its connection continues.
+        let continues = |session| leader.epoch != hold.epoch || clients.of_session(session).is_some();
+        for handle in clients.local.page(None, usize::MAX) {
+            if !handle.is_closing() && continues(handle.id()) {
                 handle.touch(now.mono);
                 local.adopt(handle.clone());
-            } else if let Duty::Deciding(deciding) = &mut self.duty {
-                deciding.owned_here(session);
             }
-            let queue = client.queue.iter();
-            let unconfirmed = queue.filter(|queued| matches!(queued.kind, PendingKind::Sync { due: None, .. }));
-            syncs.extend(unconfirmed.map(|_| (client.conn.id(), session)));
+        }
+        if let Duty::Deciding(deciding) = &mut self.duty {
+            let sessions = clients.all().map(|client| client.conn.session());
+            let global = sessions.filter(|session| local.handle(*session).is_none());
+            global.for_each(|session| deciding.owned_here(session));
         }
         clients.local = local;
-        for (conn, session) in syncs {
-            clients.sync(conn);
-            if let Some(learning) = self.duty.learning() {
-                learning.sync(session);
-            } else if let Some(leading) = self.duty.leading() {
-                leading.new_syncs += 1;
+    }
+}
+
+impl<C: Connection> Common<C> {
+    /// Returns how many of the first writes of each connection the leader has proposed, but not committed yet. That happens
+    /// only after a return to the same leader: it ends the old link before it sends its history on the new one.
+    fn count_proposed(&mut self) -> BTreeMap<Key, usize> {
+        let mut proposed = BTreeMap::new();
+        if self.has(HoldFault::RepeatsProposed) {
+            return proposed;
+        }
+        // The position in each connection's queue after its last proposed write.
+        let mut positions = BTreeMap::new();
+        for record in self.history.in_flight.iter().map(|in_flight| &in_flight.record) {
+            let Some((key, client)) = self.clients.of_session_since(&record.header) else {
+                continue;
+            };
+            let position: &mut usize = positions.entry(key).or_default();
+            let rest = client.queue.range(*position..).enumerate();
+            let mut waiting = rest.filter(|(_, queued)| queued.kind.waits_for_leader());
+            match waiting.next() {
+                Some((skipped, queued))
+                    if queued.kind.needs_transaction()
+                        && record.header.zxid.epoch() <= self.hold.epoch
+                        && answers(record, queued.xid, queued.op) =>
+                {
+                    *position += skipped + 1;
+                    *proposed.entry(key).or_default() += 1;
+                }
+                _ => client.has_moved |= shows_move(record),
             }
         }
+        proposed
+    }
+
+    /// Returns why a connection cannot continue, if it cannot. The leader has `proposed` of its writes.
+    fn loss_of(&self, client: &Client<C>, proposed: usize, leader: NextLeader) -> Option<Loss> {
+        let (clients, session) = (&self.clients, client.conn.session());
+        let is_same_leader = leader.epoch == self.hold.epoch;
+        let is_live = clients.handle(session).is_some_and(|handle| !handle.is_closing());
+        let is_served = is_live && clients.is_bound(session, client.conn.id()) && !client.is_cut_off;
+        if !is_served && !self.has(HoldFault::KeepsEnded) {
+            return Some(Loss::Ended);
+        }
+        if self.has_lost_move(client, leader) && !(client.may_write && leader.records_moves) {
+            return Some(Loss::Moved);
+        }
+        let may_repeat = client.may_write && (leader.has_proposals || !is_same_leader);
+        let writes = client.queue.iter().filter(|queued| queued.kind.needs_transaction());
+        let is_stuck = |kind: &PendingKind| match kind {
+            PendingKind::Claim => !may_repeat || !leader.records_moves,
+            PendingKind::Forwarded(_) => !may_repeat,
+            // A leader keeps no copy of the writes of its own clients.
+            _ => true,
+        };
+        let mut lost = writes.skip(proposed);
+        lost.any(|queued| is_stuck(&queued.kind))
+            .then_some(Loss::UnknownOutcome)
+    }
+
+    /// Returns whether the transaction that recorded a session's move to this connection was lost with its leader.
+    pub(super) fn has_lost_move(&self, client: &Client<C>, leader: NextLeader) -> bool {
+        leader.epoch != self.hold.epoch
+            && client.moved_at > self.hold.end_of_epoch
+            && !self.has(HoldFault::ForgetsLostMove)
     }
 }
 
@@ -145,29 +264,17 @@ impl<C> Common<C> {
     }
 }
 
-impl Deciding {
-    /// Records that a session is being resumed, with a transaction that changes nothing. The client is not answered
-    /// before the transaction is committed, as with any other of its session.
-    ///
-    /// Only this leader knows the session's owner. Without the record, a server that still has the old connection could
-    /// forward a late write to the next leader.
-    pub(super) fn record_move<C: Connection>(&mut self, common: &mut Common<C>, session: SessionId, now: Now) {
-        let Some(leading) = &self.leading else { return };
-        let closes_old_connection = leading.owners.get(&session) == Some(&Owner::Here);
-        // Clients must be able to keep their sessions while nothing can be logged.
-        if common.records_moves && !closes_old_connection && common.shortage() < Shortage::Exhausted {
-            let context = self.context(&common.history, session, MOVE_XID, &[], true, now);
-            let record = self.pending.refuse(&context, ErrorCode::SessionMoved);
-            self.propose(&mut common.history, record, None);
+impl<C: Connection> Clients<C> {
+    /// Makes the connections of global sessions close at their next write. Local sessions cannot move.
+    fn forbid_global_writes(&mut self) {
+        let is_global = |key: &Key| {
+            let client = self.get(*key);
+            client.is_some_and(|client| self.local.handle(client.conn.session()).is_none())
+        };
+        for key in self.keys().into_iter().filter(is_global).collect::<Vec<_>>() {
+            if let Some(client) = self.get_mut(key) {
+                client.may_write = false;
+            }
         }
-    }
-}
-
-/// Returns whether a transaction that a connection has not asked for shows that its session has a newer connection.
-pub(super) fn shows_move(record: &TxnRecord) -> bool {
-    match &record.txn {
-        Txn::CreateSession { .. } | Txn::CloseSession { .. } => false,
-        // Any other refusal of this kind is for a late write from an older connection.
-        txn => record.header.cxid == MOVE_XID || !is_moved(txn),
     }
 }

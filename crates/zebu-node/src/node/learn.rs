@@ -8,21 +8,30 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_proto::client::Request;
 use zebu_proto::jute::{DecodeError, Write as _};
-use zebu_proto::quorum::LearnerMessage;
+use zebu_proto::quorum::{LearnerMessage, Resumption};
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Id, Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::{Client, Clients};
 use super::connect::refuse;
-use super::forwarded::safe_for_any_leader;
-use super::reply::Create2Elements;
-use super::requests::{PendingKind, Requester, SessionRequest, answers};
+use super::forwarded::for_any_leader;
+use super::requests::{Forwarded, PendingKind, Requester, SessionRequest, answers};
 use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
 use crate::arena::Arena;
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::SessionTracker;
+
+/// The leader's reply to a learner that asks whether a session exists.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Revalidation {
+    /// The session does not exist.
+    Expired,
+    /// The session exists, and the transactions of its earlier connections have arrived before this reply.
+    Valid,
+    /// The session exists, and its new connection begins at this place in the history.
+    Resumed(Resumption),
+}
 
 /// A reconnected client waiting for the leader to confirm its session.
 struct Revalidating<C> {
@@ -130,29 +139,26 @@ impl<C: Connection> Learning<C> {
 
     /// Forwards a write to the leader.
     pub(super) fn write(&mut self, op: OpCode, request: &SessionRequest<'_>) -> PendingKind {
-        let decoded = Request::decode(op, request.body);
-        let create2 = decoded.as_ref().map(Create2Elements::of).unwrap_or_default();
-        match safe_for_any_leader(op, decoded, request.body) {
-            Ok(body) => {
-                self.forward(request, &body);
-                PendingKind::Write(create2)
-            }
+        match for_any_leader(op, request.body) {
+            Ok(body) => PendingKind::Forwarded(self.forward(request, &body)),
             Err(error) => PendingKind::Refused(error),
         }
     }
 
     /// Forwards a client's request to the leader.
-    pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: &[u8]) {
+    pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: &[u8]) -> Forwarded {
         if *self.last_ids != *request.ids {
             self.last_ids = request.ids.into();
         }
+        let (ids, body) = (self.last_ids.clone(), self.bodies.copy(body));
         self.forwards.push(LearnerMessage::Request {
             session: request.session,
             cxid: request.xid,
             op: request.op,
-            body: self.bodies.copy(body),
-            authinfo: Some(self.last_ids.clone()),
+            body: body.clone(),
+            authinfo: Some(ids.clone()),
         });
+        Forwarded { ids, body }
     }
 
     /// Asks the leader whether a reconnecting client's session exists. The client's handshake is on hold until the
@@ -199,7 +205,7 @@ impl<C: Connection> Learning<C> {
     pub(super) fn note_left_behind(&mut self, client: &Client<C>) {
         let writes = client.queue.iter();
         let mut writes = writes
-            .filter(|queued| matches!(queued.kind, PendingKind::Write(_)))
+            .filter(|queued| matches!(queued.kind, PendingKind::Forwarded(_) | PendingKind::Claim))
             .map(|queued| (queued.xid, queued.op))
             .peekable();
         if writes.peek().is_some() {
@@ -325,7 +331,7 @@ impl<C: Connection> Node<C> {
     }
 
     /// Handles the leader's reply to REVALIDATE.
-    pub fn revalidated(&mut self, session: SessionId, is_valid: bool, now: Now, outputs: &mut impl Outputs<C>) {
+    pub fn revalidated(&mut self, session: SessionId, reply: Revalidation, now: Now, outputs: &mut impl Outputs<C>) {
         let Some(learning) = self.duty.learning() else { return };
         // Ignore the leader's reply if the client has since disconnected or moved to an observer.
         let Some(waiting) = learning.revalidating.remove(session) else {
@@ -333,7 +339,7 @@ impl<C: Connection> Node<C> {
         };
         // A Java leader confirms a session that an earlier leader had begun to end.
         let known = self.common.clients.sessions.handle(session);
-        if !is_valid || known.is_some_and(|handle| handle.is_closing()) {
+        if reply == Revalidation::Expired || known.is_some_and(|handle| handle.is_closing()) {
             return refuse(&waiting.conn, waiting.read_only, false, outputs);
         }
         let timeout_ms = u64::try_from(waiting.timeout_ms).unwrap_or(0);
@@ -342,8 +348,16 @@ impl<C: Connection> Node<C> {
         let renewed = sessions.renew(session, timeout_ms, now.mono);
         let handle = renewed.unwrap_or_else(|| sessions.add(session, timeout_ms, now.mono));
         let read_only = waiting.read_only.map(|_| false);
+        let resumption = match reply {
+            Revalidation::Resumed(resumption) => Some(resumption),
+            Revalidation::Expired | Revalidation::Valid => None,
+        };
+        if resumption.is_some() {
+            // The resumption tells the earlier writes from the new ones.
+            learning.left_behind.remove(&session);
+        }
         self.common
-            .resume(&waiting.conn, &handle, read_only, Some(learning), outputs);
+            .resume(&waiting.conn, &handle, read_only, resumption, Some(learning), outputs);
     }
 
     /// Records that a session's client has connected to `observer`. Call this when the observer asks whether the
@@ -369,6 +383,13 @@ impl<C: Connection> Node<C> {
         }
     }
 
+    /// Returns whether a session exists, or is being created or resumed through this server.
+    #[must_use]
+    pub fn knows_session(&self, session: SessionId) -> bool {
+        self.sessions().handle(session).is_some()
+            || matches!(&self.duty, Duty::Learning(learning) if learning.owners.contains_key(&session))
+    }
+
     /// Returns whether `observer` may forward a write for `session` through this server. Returns `false` if the client
     /// is known to have moved to this server or to another of this server's observers. The leader cannot make this
     /// check, because it sees this server and its observers as a single learner.
@@ -390,11 +411,13 @@ impl<C: Connection> Node<C> {
 
     /// Returns the sessions to report in the reply to a leader's ping, with their timeouts in milliseconds.
     ///
-    /// A session is included if its client has been active since the last report, or is waiting for a reply.
+    /// A session is included if its client has been active since the last report, or is waiting for a reply. If
+    /// the last report is more than `pause_ms` ago, the sessions that were active then are included too: after a pause of
+    /// this process, what their clients have sent may still be unread.
     ///
     /// Returns no sessions if the last report was less than an eighth of a tick ago. This avoids scanning all clients
     /// on every ping: besides pinging every half tick, the leader also pings for each sync request.
-    pub fn active_sessions(&mut self, now: Millis) -> impl Iterator<Item = (SessionId, u64)> + '_ {
+    pub fn active_sessions(&mut self, now: Millis, pause_ms: u64) -> impl Iterator<Item = (SessionId, u64)> + '_ {
         let config = &self.common.config;
         let period_ms = (2 * config.tick_ms).min(config.session_timeout_ms_min.unsigned_abs().into());
         let report = self
@@ -407,7 +430,8 @@ impl<C: Connection> Node<C> {
         let known = report.into_iter().flat_map(move |(since, departed)| {
             let connected = clients.all().filter_map(move |client| {
                 let handle = clients.sessions.handle(client.conn.session())?;
-                let is_active = handle.touched() >= since || !client.queue.is_empty();
+                let may_be_unread = now.since(since) > pause_ms && handle.is_recent(handle.touched(), since);
+                let is_active = handle.touched() >= since || may_be_unread || !client.queue.is_empty();
                 is_active.then(|| (handle.id(), handle.timeout_ms()))
             });
             let is_open = |(session, _): &(SessionId, u64)| clients.sessions.handle(*session).is_some();

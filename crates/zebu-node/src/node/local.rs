@@ -2,8 +2,8 @@
 //!
 //! A *local session* exists on only one server, which creates, renews, expires and closes it without a transaction. It
 //! may write like any other session, but must be upgraded to a global session, by a separate transaction, before it can
-//! create an ephemeral node. When a server's role changes, it discards the local sessions whose connections do not
-//! continue. If the client reconnects after that, or connects to another server, it is told that its session has expired.
+//! create an ephemeral node. A server discards its local sessions when it disconnects all its clients after losing
+//! its leader. If the client reconnects after that, or connects to another server, it is told that its session has expired.
 //!
 //! A *read-only* server is one that cannot reach a quorum. It serves reads, but not writes, to clients that allow
 //! read-only mode. All sessions that it creates are local.
@@ -72,6 +72,7 @@ impl<C: Connection> Node<C> {
         let session = self.common.take_session_id();
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
         let handle = self.common.clients.local.add(session, timeout_ms, now.mono);
+        handle.set_local(true);
         self.serve_locally(conn, &handle, request, outputs);
     }
 
@@ -104,7 +105,7 @@ impl<C: Connection> Node<C> {
         let is_read_only = matches!(self.duty, Duty::ReadOnly);
         let read_only = request.read_only.map(|_| is_read_only);
         self.common
-            .resume(conn, handle, read_only, self.duty.learning(), outputs);
+            .resume(conn, handle, read_only, None, self.duty.learning(), outputs);
     }
 
     /// Applies the special rules for local sessions to a write or sync request. Returns `None` if the caller should go

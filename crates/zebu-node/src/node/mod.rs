@@ -22,7 +22,7 @@ use self::clients::{Clients, Key};
 use self::closing::ending_sessions;
 use self::deciding::{Deciding, Leading};
 use self::history::History;
-use self::hold::HoldFault;
+use self::hold::{Hold, HoldFault};
 use self::learn::Learning;
 use self::reconfig::Membership;
 use self::requests::Abandoned;
@@ -44,12 +44,15 @@ mod digests;
 pub(crate) mod forwarded;
 mod history;
 pub(crate) mod hold;
+pub(crate) mod hold_report;
 pub(crate) mod learn;
 mod lease;
 mod local;
+mod moves;
 mod prepare;
 pub(crate) mod reconfig;
 mod refusal;
+mod repeat;
 mod reply;
 pub(crate) mod requests;
 pub(crate) mod restore;
@@ -169,6 +172,7 @@ struct Common<C> {
     hands_over_when_full: bool,
     /// See [`Node::record_moves`].
     records_moves: bool,
+    hold: Hold,
     /// `None`, except in simulated servers.
     fault: Option<HoldFault>,
 }
@@ -226,8 +230,11 @@ impl<C: Connection> Common<C> {
 
     /// Resets the client state when the server takes a new role. The server then tracks every session in the tree, and
     /// has only the clients that it has held.
-    fn begin_role(&mut self, replica: &Replica, now: Now) {
+    fn begin_role(&mut self, replica: &Replica, epoch: Option<Epoch>, now: Now) {
         replica.lead_from(Zxid::ZERO);
+        if epoch.is_some_and(|epoch| epoch != self.hold.epoch) {
+            self.clients.undo_lost_upgrades();
+        }
         self.clients.begin_role(replica.tree(), self.config.tick_ms, now.mono);
         ending_sessions(replica.tree()).for_each(|session| self.clients.sessions.set_closing(session));
         self.unfinished_restore = replica.tree().unfinished_restore();
@@ -261,7 +268,7 @@ impl<C: Connection> Node<C> {
             // counting it as a digest mismatch.
             digests.divergences += 1;
         }
-        node.common.begin_role(replica, now);
+        node.common.begin_role(replica, None, now);
         node.duty = Duty::Deciding(Deciding::new(&config, replica, None, now));
         node
     }
@@ -284,6 +291,7 @@ impl<C: Connection> Node<C> {
                 log_room_bytes: u64::MAX,
                 hands_over_when_full: false,
                 records_moves: false,
+                hold: Hold::default(),
                 fault: None,
             },
             duty: Duty::Looking,
@@ -316,7 +324,7 @@ impl<C: Connection> Node<C> {
             common.history.in_flight.is_empty(),
             "a leader must have applied its whole history"
         );
-        common.begin_role(replica, now);
+        common.begin_role(replica, Some(epoch), now);
         common.history.digests.trust();
         replica.lead_from(Zxid::epoch_start(epoch));
         common.history.begun = Zxid::epoch_start(epoch);
@@ -334,7 +342,7 @@ impl<C: Connection> Node<C> {
     /// apply all committed transactions first.
     pub fn begin_learning(&mut self, replica: &Replica, epoch: Epoch, now: Now) {
         let common = &mut self.common;
-        common.begin_role(replica, now);
+        common.begin_role(replica, Some(epoch), now);
         common.history.begun = Zxid::epoch_start(epoch);
         // Skip digest checks until the last committed transaction is applied. The leader may have applied writes while
         // it was sending its snapshot, so this server's tree may be inconsistent until those writes are replayed here.
@@ -354,7 +362,7 @@ impl<C: Connection> Node<C> {
             matches!(self.duty, Duty::Looking),
             "a server with a leader serves all clients"
         );
-        self.common.begin_role(replica, now);
+        self.common.begin_role(replica, None, now);
         self.duty = Duty::ReadOnly;
     }
 
@@ -432,6 +440,12 @@ impl<C: Connection> Node<C> {
     #[must_use]
     pub const fn applied(&self) -> Zxid {
         self.common.history.applied
+    }
+
+    /// Returns the zxid up to which all transactions are committed.
+    #[must_use]
+    pub const fn committed_until(&self) -> Zxid {
+        self.common.history.committed
     }
 
     /// Returns the number of transactions applied since this `Node` was created.

@@ -65,6 +65,7 @@ impl Deciding {
             body,
             ..
         } = *request;
+        self.record_postponed_move(common, session, now);
         let is_live = common.clients.sessions.is_live(session);
         if op == OpCode::CloseSession && is_live {
             self.close_session(common, replica, session, xid, requester, now);

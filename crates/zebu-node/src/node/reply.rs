@@ -19,8 +19,9 @@ use crate::read::encode_multi_error;
 pub(super) struct Create2Elements(Box<[usize]>);
 
 impl Create2Elements {
-    pub(super) fn of(request: &Request<'_>) -> Self {
-        let Request::Multi(multi) = request else {
+    pub(super) fn of(op: i32, body: &[u8]) -> Self {
+        let request = (op == OpCode::Multi.code()).then(|| Request::decode(OpCode::Multi, body));
+        let Some(Ok(Request::Multi(multi))) = request else {
             return Self::default();
         };
         let is_create2 = |op: &MultiOp<'_>| matches!(op, MultiOp::Create(create) if create.op == OpCode::Create2);

@@ -4,6 +4,7 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use bytes::Bytes;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
@@ -113,10 +114,35 @@ pub(super) struct Queued {
     pub(super) kind: PendingKind,
 }
 
+impl Queued {
+    /// Creates an entry that stands for no request of the client.
+    pub(super) const fn own(xid: Xid, op: OpCode, kind: PendingKind, now: Millis) -> Self {
+        Self {
+            xid,
+            op: op.code(),
+            received: now,
+            received_ns: 0,
+            taken: now,
+            bytes: 0,
+            kind,
+        }
+    }
+}
+
+/// A write as it was sent to the leader. It is kept in case it has to be sent to the next one.
+pub(super) struct Forwarded {
+    pub(super) ids: Arc<[Id]>,
+    pub(super) body: Bytes,
+}
+
 /// The kind of a queued request. This determines when the request can be answered, and with which reply.
 pub(super) enum PendingKind {
-    /// The request waits until its transaction is applied.
+    /// This server has made a transaction of the request, which waits until that transaction is applied.
     Write(Create2Elements),
+    /// The request waits until the leader's transaction for it is applied.
+    Forwarded(Forwarded),
+    /// The connection records its session's move again ([`super::moves::claim_body`]). It is closed if that fails.
+    Claim,
     /// A read request. It runs once the earlier writes on its connection have been applied.
     Read { ids: Arc<[Id]>, body: Box<[u8]> },
     /// A sync request. The reply is sent once the leader has confirmed that it still leads, and all transactions
@@ -156,18 +182,26 @@ impl PendingKind {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
-            Self::Write(_) | Self::Connect { .. } => false,
+            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } => false,
         }
     }
 
     /// Returns whether the entry stands for a request of the client, and not for a part of its handshake.
     pub(super) const fn is_request(&self) -> bool {
-        !matches!(self, Self::Connect { .. } | Self::EarlierWrites { .. })
+        !matches!(self, Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Claim)
     }
 
     /// Returns whether the request produces a transaction and must wait for it.
     pub(super) const fn needs_transaction(&self) -> bool {
-        matches!(self, Self::Write(_) | Self::Connect { .. })
+        matches!(
+            self,
+            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. }
+        )
+    }
+
+    /// Returns whether the request waits for a transaction, or for the confirmation of a sync.
+    pub(super) const fn waits_for_leader(&self) -> bool {
+        self.needs_transaction() || matches!(self, Self::Sync { due: None, .. })
     }
 }
 
@@ -182,7 +216,7 @@ pub(super) fn answers(record: &TxnRecord, xid: Xid, op: i32) -> bool {
 pub(super) struct Requester {
     pub(super) key: Key,
     pub(super) conn: ConnId,
-    /// Request frame length; `None` for a handshake.
+    /// Request frame length; `None` for a handshake or a claim.
     pub(super) bytes: Option<usize>,
 }
 
@@ -259,7 +293,7 @@ impl<C: Connection> Node<C> {
 
     /// Starts handling a request according to this server's role. Returns the kind of entry to add to the connection's
     /// queue, which determines when and how the server replies.
-    fn admit_request(
+    pub(super) fn admit_request(
         &mut self,
         replica: &Replica,
         requester: Requester,
@@ -275,6 +309,11 @@ impl<C: Connection> Node<C> {
                 body: request.body.into(),
             };
         };
+        let client = self.common.clients.get(requester.key);
+        // A client that closes its session does not continue it elsewhere, and would not try again.
+        if !matches!(op, OpCode::Sync | OpCode::CloseSession) && client.is_some_and(|client| !client.may_write) {
+            return PendingKind::CutOff;
+        }
         match self.common.refusal(replica.tree(), op, request.body) {
             Some(Refusal::Error) => return PendingKind::Refused(ErrorCode::NotReadOnly),
             Some(Refusal::Disconnect) => return PendingKind::CutOff,
@@ -290,7 +329,7 @@ impl<C: Connection> Node<C> {
         let common = &mut self.common;
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
-            Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester.conn, request),
+            Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester, request, now),
             Duty::Deciding(deciding) => {
                 let asked = Asked { request, op, write };
                 deciding.write(common, replica, requester, asked, now)
@@ -303,11 +342,17 @@ impl<C: Connection> Node<C> {
     ///
     /// Before replying, this server must be sure that it has every write that was acknowledged to any client. A learner
     /// therefore forwards the sync to the leader, and a leader checks that it still has a quorum.
-    fn sync(&mut self, conn: ConnId, request: &SessionRequest<'_>) -> PendingKind {
+    fn sync(&mut self, requester: Requester, request: &SessionRequest<'_>, now: Now) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
         }
-        self.common.clients.sync(conn);
+        if let Duty::Deciding(deciding) = &mut self.duty
+            && let Some(moved_at) = deciding.record_postponed_move(&mut self.common, request.session, now)
+            && let Some(client) = self.common.clients.get_mut(requester.key)
+        {
+            client.moved_at = moved_at;
+        }
+        self.common.clients.sync(requester.conn);
         if let Some(learning) = self.duty.learning() {
             learning.forward(request, request.body);
         } else if let Some(leading) = self.duty.leading() {
@@ -360,12 +405,11 @@ impl<C: Connection> Node<C> {
             learning.note_departed(&self.common.clients.sessions, &client);
         }
         let counts = |kind: &PendingKind| match kind {
-            PendingKind::Connect { .. } | PendingKind::EarlierWrites { .. } => false,
             // A learner counts pending writes as abandoned right away, because it will be unable to match their
             // transactions to the closed connection later. A leader or standalone server counts them when it applies
             // them.
             PendingKind::Write(_) => !is_deciding,
-            _ => true,
+            kind => kind.is_request(),
         };
         let unanswered = client.queue.iter().filter(|queued| counts(&queued.kind));
         unanswered.for_each(|queued| abandoned.add(queued.bytes));

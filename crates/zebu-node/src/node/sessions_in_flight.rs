@@ -5,6 +5,7 @@ use alloc::collections::{BTreeMap, VecDeque};
 use zebu_proto::{SessionId, Zxid};
 
 use super::history::InFlight;
+use super::moves::is_move;
 
 /// An index of in-flight transactions, keyed by session.
 ///
@@ -19,8 +20,8 @@ pub(super) struct SessionsInFlight {
 }
 
 impl SessionsInFlight {
-    /// Returns the zxid of the last transaction in `in_flight` that belongs to `session`. `applied` is the last applied
-    /// zxid, and `in_flight` holds all transactions after it.
+    /// Returns the zxid of the last transaction in `in_flight` that belongs to `session`, moves aside. `applied` is the last
+    /// applied zxid, and `in_flight` holds all transactions after it.
     pub(super) fn last_of(
         &mut self,
         session: SessionId,
@@ -32,7 +33,9 @@ impl SessionsInFlight {
         }
         let known = in_flight.partition_point(|in_flight| in_flight.record.header.zxid <= self.until);
         for InFlight { record, .. } in in_flight.range(known..) {
-            self.last.insert(record.header.session, record.header.zxid);
+            if !is_move(&record.header) {
+                self.last.insert(record.header.session, record.header.zxid);
+            }
             self.until = record.header.zxid;
         }
         self.last.get(&session).copied().filter(|last| *last > applied)

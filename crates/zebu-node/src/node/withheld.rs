@@ -26,6 +26,7 @@ enum Call<C> {
     Answered(C, Answered, Option<Box<Txn>>),
     Applied(Box<(TxnRecord, Outcome)>),
     Close(C, Close),
+    CaughtUp(C),
 }
 
 impl<C: Connection> Withheld<C> {
@@ -48,6 +49,7 @@ impl<C: Connection> Withheld<C> {
                 Call::Answered(conn, answered, Some(txn)) => outputs.answered_write(&conn, answered, &txn),
                 Call::Applied(applied) => outputs.applied(&applied.0, &applied.1),
                 Call::Close(conn, close) => outputs.close(&conn, close),
+                Call::CaughtUp(conn) => outputs.caught_up(&conn),
             }
         }
     }
@@ -88,6 +90,10 @@ impl<C: Connection> Outputs<C> for Withheld<C> {
 
     fn abandoned(&mut self, _: usize) {
         unreachable!("during a hold, transactions are matched only to open connections");
+    }
+
+    fn caught_up(&mut self, conn: &C) {
+        self.calls.push(Call::CaughtUp(conn.clone()));
     }
 
     fn established(&mut self, _: &C, _: &Arc<SessionHandle>, _: &ConnectResponse) {

@@ -128,8 +128,11 @@ fn learners_stop_serving_an_expired_session_whatever_the_next_leader_says() {
     assert!(matches!(asked[..], [LearnerMessage::Request { op, .. }] if op == OpCode::CloseSession.code()));
     let again = learner.conn();
     learner.connect(&again, &resume_request(owner.session()));
-    learner
-        .node
-        .revalidated(owner.session(), true, learner.now, &mut learner.outputs);
+    learner.node.revalidated(
+        owner.session(),
+        crate::Revalidation::Valid,
+        learner.now,
+        &mut learner.outputs,
+    );
     assert_eq!(learner.got(&again)[0], Got::Expired);
 }

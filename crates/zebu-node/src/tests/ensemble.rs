@@ -69,13 +69,14 @@ impl Members {
                     leader.node.learner_request(&leader.replica, key, &request, leader.now);
                 }
                 LearnerMessage::Revalidate { session, timeout_ms } => {
-                    let is_valid =
+                    let resumption =
                         leader
                             .node
                             .learner_revalidates(key, session, timeout_ms, leader.now, &mut leader.outputs);
+                    let reply = resumption.map_or(crate::Revalidation::Expired, |_| crate::Revalidation::Valid);
                     learner
                         .node
-                        .revalidated(session, is_valid, learner.now, &mut learner.outputs);
+                        .revalidated(session, reply, learner.now, &mut learner.outputs);
                 }
                 other => panic!("a node does not send {other:?}"),
             }
@@ -227,31 +228,37 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     let client = members.client(0);
     let learner = &mut members.learners[0];
     assert_eq!(
-        learner.node.active_sessions(learner.now.mono).count(),
+        learner.node.active_sessions(learner.now.mono, u64::MAX).count(),
         1,
         "the client has just connected"
     );
     learner.pass(3000);
     assert_eq!(
-        learner.node.active_sessions(learner.now.mono).count(),
+        learner.node.active_sessions(learner.now.mono, u64::MAX).count(),
         1,
         "the client connected after the last report"
     );
     learner.pass(3000);
-    assert_eq!(learner.node.active_sessions(learner.now.mono).count(), 0);
+    assert_eq!(learner.node.active_sessions(learner.now.mono, u64::MAX).count(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
     // The learner reports no activity until a sixteenth of a tick after its previous report. This saves it from scanning
     // all of its clients on every ping from the leader.
     let now = learner.now.mono;
-    assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 16 - 1)).count(), 0);
-    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 16)).collect();
+    assert_eq!(
+        learner
+            .node
+            .active_sessions(now.plus(TICK_MS / 16 - 1), u64::MAX)
+            .count(),
+        0
+    );
+    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 16), u64::MAX).collect();
     assert_eq!(heard, [(client.session(), 4000)]);
     members.leader.pass(3000);
     members
         .leader
         .node
-        .active_on_learner(client.session(), members.leader.now);
+        .active_on_learner(LearnerKey(0), client.session(), members.leader.now);
     assert_eq!(members.tick_after(4000), 0);
     assert_eq!(members.tick_after(TICK_MS), 1);
 }
@@ -405,7 +412,7 @@ fn a_resumed_session_does_not_receive_replies_to_earlier_requests() {
     }
     let new = members.conn(1);
     members.learners[1].connect(&new, &resume_request(old.session()));
-    assert!(members.leader.node.look_up_in_flight(old.session()).is_some());
+    assert_eq!(members.leader.node.outstanding(), 1);
     members.forward(1);
     assert_eq!(members.learners[1].got(&new), [Got::Connected]);
     members.learners[1].send(&new, &[create(1, "/old", CreateMode::Persistent)]);

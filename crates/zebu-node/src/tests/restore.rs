@@ -161,7 +161,7 @@ fn learner_refuses_writes_if_the_next_leader_ignores_the_marker() {
     learner.connect(&client, &resume_request(session));
     learner
         .node
-        .revalidated(session, true, learner.now, &mut learner.outputs);
+        .revalidated(session, crate::Revalidation::Valid, learner.now, &mut learner.outputs);
     let got = learner.run(&client, &[create(1, "/a", CreateMode::Persistent)]);
     assert_eq!(replies(&got), [(1, ErrorCode::NotReadOnly.code())]);
 }

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use super::learner_message::epoch_of;
 use super::packet::encode_packet;
 use super::{PROTOCOL_VERSION, PacketType, QuorumPacket};
-use crate::jute::{DecodeError, DecodeErrorKind, Write};
+use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Epoch, SessionId, Sid, Zxid};
 
 /// A message to a learner. Transactions and configurations remain serialized, as bytes of type `B`.
@@ -94,8 +94,31 @@ pub enum LeaderMessage<B> {
         /// Whether the session exists.
         valid: bool,
     },
+    /// REVALIDATE for a session that exists, with fields that only zebu sends. It goes only to learners that have offered
+    /// to take it.
+    Resumed {
+        /// The session.
+        session: SessionId,
+        /// Where the session's new connection begins in the history.
+        resumption: Resumption,
+    },
     /// SYNC: the learner's oldest pending sync request is complete.
     Sync,
+}
+
+/// The place in the history at which a leader has given a session to a new connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Resumption {
+    /// The session's transactions up to this one belong to its earlier connections.
+    pub since: Zxid,
+    /// The last write of the earlier connections that the leader has not applied yet, or [`Zxid::ZERO`].
+    pub last_write: Zxid,
+    /// Whether the history up to `since` shows that the session has moved.
+    pub is_recorded: bool,
+}
+
+impl Resumption {
+    const BYTES: usize = 17;
 }
 
 impl<'a> LeaderMessage<&'a [u8]> {
@@ -158,10 +181,19 @@ impl<B> LeaderMessage<B> {
             Some(PacketType::Ping) => Self::Ping { zxid },
             Some(PacketType::Revalidate) => {
                 let mut reader = packet.data_reader("data of REVALIDATE")?;
-                Self::Revalidate {
-                    session: SessionId(reader.long("session of REVALIDATE")?),
-                    valid: reader.bool("validity of REVALIDATE")?,
+                let session = SessionId(reader.long("session of REVALIDATE")?);
+                let valid = reader.bool("validity of REVALIDATE")?;
+                let rest = reader.rest();
+                if !valid || rest.len() < Resumption::BYTES {
+                    return Ok(Self::Revalidate { session, valid });
                 }
+                let mut reader = Reader::new(rest);
+                let resumption = Resumption {
+                    since: Zxid(reader.long("zxid of REVALIDATE")?),
+                    last_write: Zxid(reader.long("last write of REVALIDATE")?),
+                    is_recorded: reader.bool("record of REVALIDATE")?,
+                };
+                Self::Resumed { session, resumption }
             }
             Some(PacketType::Sync) => Self::Sync,
             Some(
@@ -202,7 +234,7 @@ impl<B> LeaderMessage<B> {
             Self::Inform { .. } => PacketType::Inform,
             Self::InformAndActivate { .. } => PacketType::InformAndActivate,
             Self::Ping { .. } => PacketType::Ping,
-            Self::Revalidate { .. } => PacketType::Revalidate,
+            Self::Revalidate { .. } | Self::Resumed { .. } => PacketType::Revalidate,
             Self::Sync => PacketType::Sync,
         }
     }
@@ -224,6 +256,7 @@ impl<B> LeaderMessage<B> {
             | Self::CommitAndActivate { .. }
             | Self::Ping { .. }
             | Self::Revalidate { .. }
+            | Self::Resumed { .. }
             | Self::Sync => None,
         }
     }
@@ -264,6 +297,16 @@ impl<B: AsRef<[u8]>> LeaderMessage<B> {
             }
             Self::Revalidate { session, valid } => {
                 let pieces: [&[u8]; 2] = [&session.0.to_be_bytes(), &[u8::from(*valid)]];
+                encode_packet(out, kind, Zxid(-1), Some(&pieces));
+            }
+            Self::Resumed { session, resumption } => {
+                let pieces: [&[u8]; 5] = [
+                    &session.0.to_be_bytes(),
+                    &[1],
+                    &resumption.since.0.to_be_bytes(),
+                    &resumption.last_write.0.to_be_bytes(),
+                    &[u8::from(resumption.is_recorded)],
+                ];
                 encode_packet(out, kind, Zxid(-1), Some(&pieces));
             }
             Self::Sync => encode_packet(out, kind, Zxid::ZERO, None),
@@ -393,6 +436,16 @@ mod tests {
             (any::<i64>(), any::<bool>()).prop_map(move |(session, valid)| LeaderMessage::Revalidate {
                 session: SessionId(session),
                 valid
+            }),
+            (any::<i64>(), zxid(), zxid(), any::<bool>()).prop_map(|(session, since, last_write, is_recorded)| {
+                LeaderMessage::Resumed {
+                    session: SessionId(session),
+                    resumption: Resumption {
+                        since,
+                        last_write,
+                        is_recorded,
+                    },
+                }
             }),
             Just(LeaderMessage::Sync),
         ]

@@ -27,7 +27,7 @@ mod snapshot_stream;
 pub use address::HostPort;
 pub use config::{ChangeError, ConfigTextError, ConfigVersion, Member, MemberAddress, QuorumConfig, Role};
 pub use initial_message::{ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, InitialMessageError};
-pub use leader_message::LeaderMessage;
+pub use leader_message::{LeaderMessage, Resumption};
 pub use learner_info::LearnerInfo;
 pub use learner_message::{LearnerMessage, SessionTouch};
 pub use notification::{

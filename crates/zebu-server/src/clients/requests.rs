@@ -18,6 +18,7 @@ use crate::state::gate;
 use crate::state::shared::{ServerRole, Shared};
 
 mod authentication;
+mod held;
 mod tally;
 mod throttled;
 
@@ -141,9 +142,8 @@ impl Requests {
             return (0, Flow::Wait);
         }
         self.waits_for_room = None;
-        // A server without a leader answers nothing. The node thread wakes or closes the connection.
         if shared.role() == ServerRole::Looking {
-            return (0, Flow::Wait);
+            return held::answer_pings(shared, conn, session, bytes);
         }
         let now_ns = shared.clock.ns();
         let now = Millis(now_ns / 1_000_000);
@@ -352,7 +352,7 @@ impl Turn<'_> {
             return (0, Flow::Wait);
         }
         // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
-        if !held.replica.has_lease(self.handle.timeout_ms(), self.now) {
+        if !held.replica.leases().cover(self.handle, self.now) {
             return (0, Flow::Closed);
         }
         let reader = Reader {

@@ -1,6 +1,7 @@
 //! Logs and counts ensemble member events such as elections. Nothing in this module affects the server's behavior.
 
 use zebu_member::{Event, MemberRole};
+use zebu_node::HoldReport;
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
 
@@ -87,6 +88,7 @@ impl Journal {
             } => {
                 tracing::warn!(target: LOG_TARGET, connections, unconfirmed_ms, "closed connections whose sessions could soon expire elsewhere: no leader with a quorum has confirmed them; check the network and the load of the servers");
             }
+            Event::HoldEnded(report) => log_hold(report),
             Event::UnexpectedAnswer => {
                 tracing::debug!(target: LOG_TARGET, "the leader sent a reply that matches no pending request");
             }
@@ -167,6 +169,22 @@ fn log_service(shared: &Shared, epoch: Epoch) {
         tracing::info!(target: LOG_TARGET, %role, %epoch, "this leader does not accept clients (leaderServes=no)");
     } else {
         tracing::info!(target: LOG_TARGET, %role, %epoch, "serving clients");
+    }
+}
+
+fn log_hold(report: &HoldReport) {
+    let HoldReport {
+        kept,
+        kept_for_reads,
+        repeated_writes,
+        lost,
+    } = report;
+    let closed: usize = lost.values().sum();
+    let reasons: Vec<String> = lost.iter().map(|(why, count)| format!("{count}: {why}")).collect();
+    let why_closed = (closed > 0).then(|| reasons.join("; "));
+    tracing::info!(target: LOG_TARGET, kept, closed, why_closed, repeated_writes, "client connections after the loss of the leader");
+    if *kept_for_reads > 0 {
+        tracing::info!(target: LOG_TARGET, connections = kept_for_reads, "these kept connections will be closed at their next write: an earlier leader has not recorded which sessions moved, because it ran Java ZooKeeper, an earlier zebu, or with holdClientsMs=0");
     }
 }
 

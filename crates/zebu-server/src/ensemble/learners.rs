@@ -121,6 +121,7 @@ impl Broadcasts {
             | LeaderMessage::UpToDate
             | LeaderMessage::Ping { .. }
             | LeaderMessage::Revalidate { .. }
+            | LeaderMessage::Resumed { .. }
             | LeaderMessage::Sync => {
                 return learners.into_iter().for_each(|learner| learner.send_own(self, message));
             }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 use zebu_link::callers::BACKUP_SIDS;
+use zebu_member::LogLimit;
 use zebu_zab::{LogPart, LogRead, Proposal};
 
 use crate::base::activity::{self, Activity};
@@ -17,14 +18,14 @@ const LOG_TARGET: &str = "zebu_server::ensemble::log_feed";
 
 /// Waits until all queued packets have been sent to the learner, then reads the next batch of transactions from the
 /// log. Returns `None` if the log cannot supply the requested transactions, or if sending the whole tree is cheaper.
-pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead) -> Option<LogPart> {
+pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead, limit: LogLimit) -> Option<LogPart> {
     let _guard = PanicGuard::new(shared);
     link.drained().await;
     if read.until <= read.after {
         return None;
     }
     let of_thread = shared.clone();
-    on_own_thread(shared, move || read_portion(&of_thread, &link, &read)).await
+    on_own_thread(shared, move || read_portion(&of_thread, &link, &read, limit)).await
 }
 
 /// Calls `read` on a new thread, because reading files blocks. If the thread panics, the server stops.
@@ -41,7 +42,7 @@ async fn on_own_thread(
     part.await.ok().flatten()
 }
 
-fn read_portion(shared: &Shared, link: &Link, read: &LogRead) -> Option<LogPart> {
+fn read_portion(shared: &Shared, link: &Link, read: &LogRead, limit: LogLimit) -> Option<LogPart> {
     let _reading = activity::during(Activity::ReadLog);
     let store = &shared.storage.store;
     let portion = link.read_log(read, || {
@@ -49,8 +50,10 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead) -> Option<LogPart>
             return store.log_rest_reader(read.after, read.until);
         }
         let factor = shared.config.ensemble.snapshot_size_factor;
-        // Deviation: a backup gets the log even where the tree is smaller, because the tree leaves a gap in its history.
-        let bytes_max = match factor >= 0.0 && link.sid().is_some_and(|sid| BACKUP_SIDS.contains(&sid)) {
+        // Deviation: some learners get the log even where the tree is smaller. The tree would leave a gap in the history
+        // of a backup, and cost a server the clients that it holds.
+        let needs_log = limit == LogLimit::None || link.sid().is_some_and(|sid| BACKUP_SIDS.contains(&sid));
+        let bytes_max = match factor >= 0.0 && needs_log {
             true => u64::MAX,
             false => store.log_part_bytes_max(factor)?,
         };

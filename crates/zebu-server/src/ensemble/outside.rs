@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use zebu_config::dynamic_files;
 use zebu_link::background::BackgroundRuntime;
 use zebu_link::protection::Protection;
-use zebu_member::{Event, LearnerPort, Outside, Route};
+use zebu_member::{Event, LearnerPort, LogLimit, Outside, Route};
 use zebu_node::{MemoryShares, Stopped};
 use zebu_proto::quorum::{ElectionMessage, HostPort, LeaderMessage, LearnerMessage, MemberAddress, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
@@ -232,14 +232,14 @@ impl Outside for ServerOutside {
         leftovers::free(self.shared(), before);
     }
 
-    fn read_log(&mut self, read: LogRead) {
+    fn read_log(&mut self, read: LogRead, limit: LogLimit) {
         let id = read.learner;
         let Some(link) = self.links.learners.read_log(id) else {
             return;
         };
         let shared = self.shared().clone();
         self.runtime.spawn(async move {
-            let part = log_feed::read(&shared, link, read).await;
+            let part = log_feed::read(&shared, link, read, limit).await;
             shared.queue.push(NodeEvent::Peer(PeerEvent::LogRead { id, part }));
         });
     }

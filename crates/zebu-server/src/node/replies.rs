@@ -148,6 +148,8 @@ impl Outputs<ConnHandle> for Replies {
         // Count the handshake response as sent now, rather than at the next flush. The connection's task may send the
         // response before that flush, and a client that then queried the statistics would find one packet missing.
         self.shared.stats.sent.add(1);
+        // The client could send nothing while it waited for this response.
+        session.touch(self.now);
         conn.establish(session, response, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push(conn.clone());

@@ -31,6 +31,8 @@ pub(crate) struct Checker {
     /// that was still unanswered at the reconnect. The value is the zxid and server epoch of the first reply on the new
     /// connection.
     read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
+    /// The payloads of unanswered writes, each with the zxid at which its client synced or wrote on a newer connection.
+    late_after: BTreeMap<Vec<u8>, Zxid>,
     /// The payloads of all clients' writes, numbered in the order in which they were sent.
     sent: BTreeMap<Vec<u8>, usize>,
     leaders: BTreeMap<Epoch, Sid>,
@@ -363,6 +365,24 @@ impl Checker {
             Some((zxid, record)) => Err(format!(
                 "a client reconnected and saw the state of {:?}, and its earlier write became {zxid}: {record:x?} (I14)",
                 seen(record)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    /// Records that the write with this payload must not take effect after `zxid`.
+    pub(crate) fn late_after(&mut self, data: Vec<u8>, zxid: Zxid) {
+        self.late_after.insert(data, zxid);
+    }
+
+    /// Checks invariant I17, under whichever leader a write has arrived.
+    pub(crate) fn no_write_was_late(&self) -> Verdict {
+        let limit = |record: &Record| self.late_after.get(record.data.as_ref()?).copied();
+        let mut records = self.reference.records();
+        match records.find(|(zxid, record)| limit(record).is_some_and(|limit| limit < **zxid)) {
+            Some((zxid, record)) => Err(format!(
+                "a client moved and synced or wrote at {:?}, and its earlier write became {zxid}: {record:x?} (I17)",
+                limit(record)
             )),
             None => Ok(()),
         }

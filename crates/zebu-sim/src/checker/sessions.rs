@@ -123,7 +123,8 @@ impl Sessions {
             .clients
             .get(&session)
             .is_some_and(|(_, restarts_xids)| *restarts_xids);
-        if cxid == Xid(0) || restarts_xids {
+        // Clients use only positive xids.
+        if cxid <= Xid(0) || restarts_xids {
             return Ok(());
         }
         let before = self.last.insert(session, cxid);

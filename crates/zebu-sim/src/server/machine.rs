@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zebu_member::{Event, LearnerPort, MemberRole, Outside, Route};
+use zebu_member::{Event, LearnerPort, LogLimit, MemberRole, Outside, Route};
 use zebu_node::{
     Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Room, Shortage, Stopped, WatchTable,
 };
@@ -613,8 +613,8 @@ impl Outside for Machine {
         self.replace(tree);
     }
 
-    fn read_log(&mut self, read: LogRead) {
-        self.step(Step::ReadLog(read));
+    fn read_log(&mut self, read: LogRead, limit: LogLimit) {
+        self.step(Step::ReadLog(read, limit));
     }
 
     fn keep_proposed_config(&mut self, config: Option<&QuorumConfig>) -> Result<(), Stopped> {
@@ -742,6 +742,7 @@ impl Outside for Machine {
                 }
             }
             Event::Elected => Step::Elected,
+            Event::HoldEnded(report) => Step::WritesRepeated(report.repeated_writes),
             Event::RoleOver { why } => Step::RoleOver(why),
             Event::Proposed(proposals) => Step::Proposed(proposals.to_vec()),
             Event::Committed(zxid) => Step::Committed(zxid),

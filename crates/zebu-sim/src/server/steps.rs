@@ -4,6 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use zebu_member::LogLimit;
 use zebu_member::Route;
 use zebu_node::Divergence;
 use zebu_proto::client::FRAME_BYTES_MAX;
@@ -60,13 +61,14 @@ pub(crate) enum Step {
     EndLinks,
     // Disk operations.
     Log,
-    ReadLog(LogRead),
+    ReadLog(LogRead, LogLimit),
     Truncating(Zxid),
     Installing(Dump),
     Installed,
     // Reports to the checker.
     Elected,
     RoleOver(&'static str),
+    WritesRepeated(usize),
     Proposed(Vec<Proposal>),
     Committed(Zxid),
     Applied {

@@ -49,11 +49,13 @@ pub(super) struct Client {
     /// Payloads of unanswered writes from earlier connections. Cleared when the client gets a reply on its new
     /// connection.
     uncertain: Vec<Vec<u8>>,
+    /// The same payloads, until the client has synced or written on a new connection.
+    pub(super) given_up: Vec<Vec<u8>>,
     /// The watches set on this connection. Maps each path to the zxid at which its watch was set.
     watches: BTreeMap<String, Zxid>,
     /// The paths in `watches` whose watch is set again by each event.
     persistent: BTreeSet<String>,
-    /// The connections that the client has left since its last reply.
+    /// The connections that the client has left since its last sync or write.
     pub(super) left: Vec<ConnId>,
     sent_at: u64,
     received_at: u64,
@@ -108,6 +110,7 @@ impl Client {
         self.next_xid = 1;
         self.own.clear();
         self.uncertain.clear();
+        self.given_up.clear();
     }
 }
 
@@ -132,6 +135,7 @@ impl World {
             state: State::Away,
             waiting: VecDeque::new(),
             uncertain: Vec::new(),
+            given_up: Vec::new(),
             watches: BTreeMap::new(),
             persistent: BTreeSet::new(),
             left: Vec::new(),
@@ -226,6 +230,21 @@ impl World {
             self.requests_by_chance(number, &mut requests);
         }
         self.ask(number, requests);
+    }
+
+    /// Sends more writes, if the plan wants some to be in flight at all times.
+    fn keep_busy(&mut self, number: usize) {
+        let client = &self.clients[number];
+        let is_busy = self.plan.has_busy_clients && !self.is_healed && client.silent_until <= self.now;
+        let writes = client
+            .waiting
+            .iter()
+            .filter(|asked| matches!(asked.what, What::Write { .. }));
+        if is_busy && writes.count() == 0 {
+            let set = |path| Request::set(path, &self.random.next().to_be_bytes(), -1);
+            let requests = ["/", SHARED[number % SHARED.len()]].map(set).into();
+            self.ask(number, requests);
+        }
     }
 
     fn requests_by_chance(&mut self, number: usize, requests: &mut Vec<Request>) {
@@ -339,6 +358,8 @@ impl World {
             What::Write { data, .. } => data,
             _ => None,
         });
+        let unanswered: Vec<_> = unanswered.collect();
+        client.given_up.extend_from_slice(&unanswered);
         client.uncertain.extend(unanswered);
         client.watches.clear();
         client.persistent.clear();
@@ -431,6 +452,7 @@ impl World {
             ToClient::Bytes(bytes) => self.client_receives(number, &bytes, epoch),
             ToClient::Closed => Ok(()),
         };
+        self.keep_busy(number);
         outcome.map_err(|what| {
             let sid = self.servers[index].sid;
             self.violation(format!("client {number} at server {sid}: {what}"))
@@ -565,7 +587,7 @@ impl World {
             for data in client.uncertain.drain(..) {
                 self.checker.read_after(data, header.zxid, epoch);
             }
-            if Some(epoch) == self.checker.newest_epoch() {
+            if header.err == 0 && matches!(asked.what, What::Sync | What::Write { .. }) {
                 self.note_moved(number, header.zxid);
             }
         }

@@ -17,6 +17,12 @@ impl World {
         }
     }
 
+    /// Returns the time that a message between two servers takes beyond [`World::delay`].
+    pub(super) fn link_delay(&self, servers: [usize; 2]) -> u64 {
+        let [one, other] = servers.map(|index| self.servers[index].unlinked_until);
+        self.link_ms + one.max(other).saturating_sub(self.now)
+    }
+
     pub(super) fn send_notification(&mut self, from: usize, ms: u64, to: Sid, notification: Rc<[u8]>) {
         let Some(to) = self.index_of(to) else { return };
         self.links.entry((from, to)).or_insert((None, false)).0 = Some(notification.clone());
@@ -37,6 +43,7 @@ impl World {
                 _ => {}
             }
         }
+        let delay = delay + self.link_delay([from, to]);
         self.at(ms + delay, Event::Notify { from, to, notification });
     }
 

@@ -148,6 +148,7 @@ impl World {
     pub(super) fn heal(&mut self) {
         self.is_healed = true;
         self.impaired = Impaired::default();
+        self.link_ms = 0;
         self.blocked.clear();
         for index in 0..self.servers.len() {
             // Cancel a scheduled disk failure that has not happened yet.

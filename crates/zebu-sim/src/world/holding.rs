@@ -42,9 +42,12 @@ impl World {
         Ok(answer)
     }
 
-    /// Records that a client has seen the state at `zxid`, and so has left its earlier connections by then.
+    /// Records that a client has synced or written at `zxid`, and so has left its earlier connections by then.
     pub(super) fn note_moved(&mut self, number: usize, zxid: Zxid) {
         let client = &mut self.clients[number];
+        for data in client.given_up.drain(..) {
+            self.checker.late_after(data, zxid);
+        }
         for conn in client.left.drain(..) {
             if let Some(line) = self
                 .lines
@@ -58,8 +61,8 @@ impl World {
 
     /// Checks the connections of a server that has begun to serve with the state at `last`.
     pub(super) fn check_resumed(&mut self, side: Side, last: Zxid) -> Outcome<()> {
-        // Moves are not recorded on full disks.
-        let knows_moves = !self.room.was_short;
+        // After a leader that records no moves, the connections stay for reads.
+        let knows_moves = self.report.java_starts == 0;
         for line in self.lines.values().filter(|line| line.is_established_at(side)) {
             let session = line.socket.session();
             let has_moved = knows_moves && line.moved_by.is_some_and(|zxid| zxid <= last);
@@ -74,7 +77,18 @@ impl World {
 
     /// Checks, after a server's turn, that it has closed its connections if their time is over.
     pub(super) fn check_hold_is_bounded(&mut self, side: Side) -> Outcome<()> {
-        let (now, hold_ms) = (self.now_at(side.server).mono, self.plan.hold_clients_ms);
+        // The limit counts from the time at which Java would close, and is longer once the next leader is known.
+        let is_electing = |process: &mut Process| match &process.driver {
+            Driver::Member(member) => member.peer().as_leader().is_none() && member.peer().as_learner().is_none(),
+            _ => true,
+        };
+        let sync_limits = if self.process_of(side).is_some_and(is_electing) {
+            1
+        } else {
+            2
+        };
+        let hold_ms = self.plan.hold_clients_ms + sync_limits * self.plan.sync_ticks * TICK_MS;
+        let now = self.now_at(side.server).mono;
         let since = self.process_of(side).and_then(|process| {
             process
                 .machine

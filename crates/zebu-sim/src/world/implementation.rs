@@ -1,6 +1,7 @@
 //! Servers that switch between zebu and Java ZooKeeper when they restart.
 //!
-//! The simulated Java server runs zebu's protocol code, and differs only in how it uses files:
+//! The simulated Java server runs zebu's protocol code, without zebu's additions: it holds no clients, records no moves
+//! and exchanges no beats. It also differs in how it uses files:
 //!
 //! - It does not see zebu's own files (`zebu*`), which the simulator hides while it runs.
 //! - It keeps its old log when it saves a tree from the leader (`Machine::install`).

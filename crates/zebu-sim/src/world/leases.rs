@@ -24,7 +24,12 @@ impl World {
             0 => SESSION_MS_MIN.unsigned_abs().into(),
             _ => RANDOM_SESSION_MS_MIN,
         };
-        let times = ContactTimes::new(TICK_MS, SYNC_TICKS * TICK_MS, session_ms_min, self.plan.silence_ms);
+        let times = ContactTimes::new(
+            TICK_MS,
+            self.plan.sync_ticks * TICK_MS,
+            session_ms_min,
+            self.plan.silence_ms,
+        );
         self.servers[index].keeps_contact().then_some(times)
     }
 
@@ -60,7 +65,8 @@ impl World {
         let would_answer = process
             .machine
             .replica
-            .has_lease(timeout_ms, self.now_at(line.server.server).mono);
+            .leases()
+            .cover_timeout(timeout_ms, self.now_at(line.server.server).mono);
         match is_promised && (would_answer || !is_paused) {
             true => Err(format!(
                 "session {session} has expired, but server {} keeps its client",

@@ -55,7 +55,7 @@ impl World {
             times: Times {
                 tick_ms: TICK_MS,
                 init_limit: INIT_TICKS,
-                sync_limit: SYNC_TICKS,
+                sync_limit: self.plan.sync_ticks,
             },
             election: ElectionTimes {
                 repeat_ms_max: REPEAT_MS_MAX,
@@ -87,8 +87,12 @@ impl World {
         let found = self.choose_implementation(index);
         let kept = self.servers[index].kept.clone();
         let private = &mut self.servers[index].private;
+        let hold_clients_ms = if private.is_java { 0 } else { member.hold_clients_ms };
         let setup = Setup {
-            member,
+            member: MemberConfig {
+                hold_clients_ms,
+                ..member
+            },
             peer: config,
             node,
             kept,

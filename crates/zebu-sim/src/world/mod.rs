@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zebu_member::Route;
+use zebu_member::{LogLimit, Route};
 use zebu_node::{Arena, ConnId};
 use zebu_proto::quorum::{ConfigVersion, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
@@ -51,7 +51,7 @@ const TICK_MS: u64 = 200;
 /// `initLimit`.
 const INIT_TICKS: u64 = 20;
 /// `syncLimit`.
-const SYNC_TICKS: u64 = 10;
+pub(crate) const SYNC_TICKS: u64 = 10;
 /// Maximum interval between a server's election notifications while it is looking for a leader.
 const REPEAT_MS_MAX: u64 = 2000;
 /// Time limit for a fault-free ensemble to start serving clients, in virtual milliseconds (invariant I9). It is long
@@ -76,6 +76,8 @@ struct Server {
     /// When the process's next wake-up is due.
     wake_at: Option<u64>,
     paused_until: u64,
+    /// What this server and the others send to each other arrives no earlier than this time.
+    unlinked_until: u64,
     /// The process is busy until this time.
     busy_until: u64,
     /// End of the current disk stall. No data becomes durable before this time.
@@ -118,6 +120,7 @@ impl Server {
             generation: 0,
             wake_at: None,
             paused_until: 0,
+            unlinked_until: 0,
             busy_until: 0,
             stalled_until: 0,
             low_until: 0,
@@ -172,7 +175,7 @@ enum Event {
     /// A process notices that the peer on a connection has closed its end or no longer exists.
     Lost(LearnerId, Side),
     /// Part of the log has been read.
-    ReadLog(Side, LogRead),
+    ReadLog(Side, LogRead, LogLimit),
     /// A leader sends its tree to a learner late, after `NEWLEADER` ([`Bug::NewLeaderBeforeTree`]).
     SendTree(Side, LearnerId),
     /// A piece of a tree has been read.
@@ -218,6 +221,8 @@ pub(crate) struct World {
     /// The (sender, receiver) pairs for which the network drops all messages.
     blocked: BTreeSet<(usize, usize)>,
     impaired: Impaired,
+    /// The additional delay of each message between servers.
+    link_ms: u64,
     /// The election connections, keyed by (sender, receiver).
     links: BTreeMap<(usize, usize), ElectionLink>,
     clients: Vec<Client>,
@@ -292,6 +297,7 @@ impl World {
             conns: BTreeMap::new(),
             blocked: BTreeSet::new(),
             impaired: Impaired::default(),
+            link_ms: 0,
             links: BTreeMap::new(),
             clients: Vec::new(),
             lines: BTreeMap::new(),
@@ -416,6 +422,7 @@ impl World {
         let refused = self.checker.refused_writes_had_no_effect();
         let checked = refused.and_then(|()| self.checker.refused_sessions_were_ending());
         let checked = checked.and_then(|()| self.checker.clients_saw_their_earlier_writes());
+        let checked = checked.and_then(|()| self.checker.no_write_was_late());
         let checked = checked.and_then(|()| self.checker.writes_kept_their_order());
         checked.map_err(|what| self.violation(what))?;
         let wanted = |index: &usize| self.is_wanted(&self.servers[*index]);
@@ -570,7 +577,7 @@ impl World {
             | Event::Wake(side)
             | Event::Flush(side)
             | Event::SendTree(side, _)
-            | Event::ReadLog(side, _)
+            | Event::ReadLog(side, ..)
             | Event::Lost(_, side)
             | Event::Dial { from: side, .. } => Some(side.server),
             Event::Piece(id) => self.conns.get(id).map(|link| link.leader.server),
@@ -602,7 +609,7 @@ impl World {
             } => self.dial(from, connection, routes, tries_left),
             Event::Deliver(id, is_to_leader, parcel) => self.deliver(id, is_to_leader, parcel),
             Event::Lost(id, side) => self.lost(id, side),
-            Event::ReadLog(side, read) => self.read_log(side, read),
+            Event::ReadLog(side, read, limit) => self.read_log(side, read, limit),
             Event::SendTree(side, id) => self.act(side, |_, machine| {
                 machine.begin_transfer(id);
                 Ok(())

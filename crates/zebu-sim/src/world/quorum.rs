@@ -215,7 +215,11 @@ impl World {
     }
 
     pub(super) fn send(&mut self, id: LearnerId, by: Side, ms: u64, parcel: Parcel) {
-        let at = self.now + ms + self.delay();
+        let ends = self
+            .conns
+            .get(&id)
+            .map(|link| [link.leader.server, link.learner.server]);
+        let at = self.now + ms + self.delay() + ends.map_or(0, |ends| self.link_delay(ends));
         let Some(link) = self.conns.get_mut(&id).filter(|link| !link.is_broken) else {
             return;
         };
@@ -278,7 +282,8 @@ impl World {
                 for packet in self.arrived_with(id, is_to_leader, packet) {
                     let message = decode_leaders(&packet.read(), &mut self.arena);
                     let mut message = message.unwrap_or_else(|error| panic!("{packet:?} cannot be read: {error}"));
-                    if let LeaderMessage::Revalidate { session, .. } = &message {
+                    if let LeaderMessage::Revalidate { session, .. } | LeaderMessage::Resumed { session, .. } = &message
+                    {
                         self.revalidation_answered(id, *session)?;
                     }
                     if self.filter_from_leader(id, to, &mut message)? {

@@ -217,6 +217,29 @@ impl Ensemble {
         self.world.servers[index].paused_until = self.world.now + ms;
     }
 
+    /// Holds back for `ms` what a server and the others send to each other. Nothing is lost.
+    pub fn stall_links(&mut self, index: usize, ms: u64) {
+        self.world.servers[index].unlinked_until = self.world.now + ms;
+    }
+
+    /// Delays each message between servers by `ms`, until [`Ensemble::recover`].
+    pub const fn lengthen_links(&mut self, ms: u64) {
+        self.world.link_ms = ms;
+    }
+
+    /// Isolates a server from all others, and ends its connections to them. All notice this immediately.
+    pub fn reset_links(&mut self, index: usize) {
+        self.world.isolate(index);
+        self.cut_links(index);
+    }
+
+    /// Ends a server's connections to its leader or learners. All notice this immediately, and can connect again.
+    pub fn cut_links(&mut self, index: usize) {
+        for id in self.world.connections_of(self.world.side(index)) {
+            self.world.cut(id);
+        }
+    }
+
     /// Stalls a server's disk for `ms`. Log writes do not become durable until the stall ends.
     pub fn stall_disk(&mut self, index: usize, ms: u64) {
         self.world.servers[index].stalled_until = self.world.now + ms;

@@ -1,7 +1,8 @@
 //! Connections between clients and servers. This module answers reads, as a real server's connection threads do. It
 //! passes all other requests to the server's protocol code.
 
-use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
+use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Replica, Rope, needs_node};
+use zebu_proto::OpCode;
 use zebu_proto::client::RequestFrame;
 
 use super::*;
@@ -13,7 +14,7 @@ pub(super) struct Line {
     pub(super) client: usize,
     pub(super) server: Side,
     pub(super) socket: Socket,
-    /// The first state that the client has seen on a later connection of the same session.
+    /// The state of the first sync or write on a later connection of the same session.
     pub(super) moved_by: Option<Zxid>,
     /// Arrival time of the last message to the server (index 0) and to the client (index 1). Later messages must not
     /// arrive earlier.
@@ -164,10 +165,18 @@ fn receive(machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) -> O
         if !socket.is_idle() || needs_node(frame.op, !machine.is_standalone) {
             break;
         }
+        let is_ping = frame.op == OpCode::Ping.code();
+        if !machine.replica.is_serving() && is_ping && machine.replica.leases().cover_held_ping(&session, now.mono) {
+            let mut rope = Rope::default();
+            Replica::answer_held_ping(frame.xid, &mut rope);
+            machine.outbox.put(socket.id(), rope);
+            rest = &rest[frame.whole.len()..];
+            continue;
+        }
         if !machine.replica.is_serving() && machine.bug != Some(Bug::HeldReadAnswered) {
             break;
         }
-        if !machine.replica.has_lease(session.timeout_ms(), now.mono) {
+        if !machine.replica.leases().cover(&session, now.mono) {
             machine.outbox.end(socket.id());
             return None;
         }

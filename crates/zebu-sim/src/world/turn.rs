@@ -220,9 +220,9 @@ impl World {
                 let delay = ms.max(self.stalled_ms(index)) + self.random.between(1, 15);
                 self.at(delay, Event::Flush(side));
             }
-            Step::ReadLog(read) => {
+            Step::ReadLog(read, limit) => {
                 let delay = ms + self.random.between(1, 30);
-                self.at(delay, Event::ReadLog(side, read));
+                self.at(delay, Event::ReadLog(side, read, limit));
             }
             step => return self.check(side, step),
         }
@@ -259,6 +259,10 @@ impl World {
                 self.report.hand_overs += u64::from(why.starts_with("leadership is handed over"));
                 self.report.settles += 1;
                 return self.complain(index, why);
+            }
+            Step::WritesRepeated(count) => {
+                self.report.repeated += count as u64;
+                Ok(())
             }
             Step::Proposed(proposals) => self.check_proposals(sid, proposals),
             Step::Committed(zxid) => self.checker.committed_by_leader(zxid).and_then(|()| {
@@ -355,8 +359,8 @@ impl World {
     /// Reads the transactions that a learner is missing from the leader's log. If the read is optional
     /// (`may_be_declined`), the simulator declines half of the time, as if there were too many transactions. The
     /// learner then gets a snapshot instead.
-    pub(super) fn read_log(&mut self, side: Side, read: LogRead) -> Outcome<()> {
-        let is_too_much = read.may_be_declined && self.random.once_in(2);
+    pub(super) fn read_log(&mut self, side: Side, read: LogRead, limit: LogLimit) -> Outcome<()> {
+        let is_too_much = read.may_be_declined && limit == LogLimit::SizeOfSnapshot && self.random.once_in(2);
         let is_long = self.random.once_in(2);
         let mut is_read = false;
         self.act(side, |member, machine| {

@@ -98,6 +98,14 @@ fn slow_write_of_a_new_list_deposes_no_leader() {
     holds(plan, scenario, &[Bug::WriteUnannounced]);
 }
 
+/// With this plan, a lock and its grace are over before `syncLimit` makes the server leave.
+fn with_long_sync_limit() -> Plan {
+    Plan {
+        sync_ticks: 25,
+        ..plan(3)
+    }
+}
+
 /// Lets a client of `server` hold a lock with a short session while `fault` cuts the server off. The simulator checks
 /// that the connection has ended when the session expires.
 fn lose_lock(mut ensemble: Ensemble, server: usize, fault: impl Fn(&mut Ensemble)) -> Result<(), Violation> {
@@ -129,7 +137,7 @@ fn cut_off_server_disconnects_a_lock_holder_before_the_lock_expires() {
         holds(
             Plan {
                 observers: 1,
-                ..plan(3)
+                ..with_long_sync_limit()
             },
             scenario,
             &[Bug::LeaseIgnored],
@@ -146,7 +154,7 @@ fn pings_of_a_leader_that_does_not_hear_the_server_renew_no_lease() {
             ensemble.impair(server, Impairment::Mute, 0)
         })
     };
-    holds(plan(3), scenario, &[Bug::PingsTrusted]);
+    holds(with_long_sync_limit(), scenario, &[Bug::PingsTrusted]);
 }
 
 #[test]
@@ -155,7 +163,7 @@ fn pings_of_a_leader_without_a_quorum_renew_no_lease() {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
         let server = (leader + 1) % 5;
-        let holder = ensemble.client(server, 900);
+        let holder = ensemble.client(server, 700);
         ensemble.until_connected(holder)?;
         cut_off(&mut ensemble, &[leader, server], 5);
         ensemble.run_for(700)?;

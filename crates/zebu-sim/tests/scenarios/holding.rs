@@ -4,13 +4,7 @@ use zebu_member::MoveRefusal;
 use zebu_proto::Sid;
 use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan, Violation};
 
-use crate::{holds, plan, with_seeds};
-
-fn connected(ensemble: &mut Ensemble, index: usize) -> Result<usize, Violation> {
-    let client = ensemble.client(index, 30_000);
-    ensemble.until_connected(client)?;
-    Ok(client)
-}
+use crate::{connected, holds, plan, with_seeds};
 
 /// Lets a client on each of `servers` send requests before and after `change`. All must be answered.
 fn loses_nothing(
@@ -18,7 +12,7 @@ fn loses_nothing(
     servers: &[usize],
     change: impl Fn(&mut Ensemble) -> Result<(), Violation>,
 ) -> Result<(), Violation> {
-    let clients = servers.iter().map(|index| connected(ensemble, *index));
+    let clients = servers.iter().map(|index| connected(ensemble, *index, 30_000));
     let clients = clients.collect::<Result<Vec<_>, _>>()?;
     for round in 0..30 {
         if round == 5 {
@@ -35,6 +29,7 @@ fn loses_nothing(
     for client in clients {
         assert_eq!((ensemble.attempts(client), ensemble.answers(client)), (1, vec![0; 120]));
     }
+    assert_eq!(ensemble.report().repeated, 0, "the old leader has finished every write");
     Ok(())
 }
 
@@ -115,7 +110,7 @@ fn a_leader_refuses_a_successor_that_could_not_lead() {
 
 /// The followers have the write, but the leader never receives their acknowledgements.
 #[test]
-fn a_write_in_flight_is_answered_if_the_next_leader_has_it() {
+fn writes_in_flight_are_answered_whether_the_next_leader_has_them_or_not() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(
             seed,
@@ -126,7 +121,10 @@ fn a_write_in_flight_is_answered_if_the_next_leader_has_it() {
         )?;
         let leader = ensemble.leader()?;
         let follower = (leader + 1) % 3;
-        let (certain, lost) = (connected(&mut ensemble, follower)?, connected(&mut ensemble, follower)?);
+        let (certain, lost) = (
+            connected(&mut ensemble, follower, 30_000)?,
+            connected(&mut ensemble, follower, 30_000)?,
+        );
         (0..3).for_each(|index| ensemble.stall_disk(index, 400));
         ensemble.ask(certain, &[Op::Create("/certain", CreateMode::Persistent), Op::Sync]);
         ensemble.run_for(200)?;
@@ -136,7 +134,7 @@ fn a_write_in_flight_is_answered_if_the_next_leader_has_it() {
         ensemble.crash(leader, false);
         ensemble.run_for(5000)?;
         assert_eq!((ensemble.attempts(certain), ensemble.answers(certain)), (1, vec![0, 0]));
-        assert!(ensemble.attempts(lost) > 1 && !ensemble.has_node(follower, "/lost"));
+        assert_eq!((ensemble.attempts(lost), ensemble.answers(lost)), (1, vec![0]));
         ensemble.recover().map(drop)
     });
 }
@@ -148,7 +146,7 @@ fn a_late_write_of_a_moved_session_does_not_reach_the_next_leader() {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
         let left = (leader + 1) % 3;
-        let client = connected(&mut ensemble, left)?;
+        let client = connected(&mut ensemble, left, 30_000)?;
         ensemble.delay_line(client, 2000);
         ensemble.ask(client, &[Op::Create("/lock", CreateMode::Ephemeral)]);
         ensemble.go(client, (leader + 2) % 3);
@@ -203,7 +201,7 @@ fn clients_can_write_after_their_server_has_returned_to_the_same_leader() {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let follower = (ensemble.leader()? + 1) % 3;
         for (index, is_kept) in [(3, false), (follower, true)] {
-            let client = connected(&mut ensemble, index)?;
+            let client = connected(&mut ensemble, index, 30_000)?;
             ensemble.isolate(index);
             ensemble.run_for(2500)?;
             ensemble.unblock();

@@ -11,6 +11,8 @@ mod membership;
 mod oracle;
 mod order;
 mod partial;
+mod patience;
+mod repeating;
 mod sessions;
 mod sync;
 mod time;
@@ -28,16 +30,17 @@ fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
     }
 }
 
-/// Checks that a scenario passes normally, and that it detects each bug in `faults` when that bug is injected.
+/// Checks that a scenario passes normally, and that it detects each bug in `faults` with a seed that passes without it.
 fn holds(plan: Plan, scenario: impl Fn(u64, Plan) -> Result<(), Violation>, faults: &[Bug]) {
     with_seeds(|seed| scenario(seed, plan));
     for bug in faults {
-        let plan = Plan {
+        let faulty = Plan {
             bug: Some(*bug),
             ..plan
         };
-        let fails = |seed: &u64| !matches!(catch_unwind(AssertUnwindSafe(|| scenario(*seed, plan))), Ok(Ok(())));
-        assert!((0..60).any(|seed| fails(&seed)), "{bug:?} is not found");
+        let passes = |seed, plan| matches!(catch_unwind(AssertUnwindSafe(|| scenario(seed, plan))), Ok(Ok(())));
+        let is_found = (0..60).any(|seed| !passes(seed, faulty) && passes(seed, plan));
+        assert!(is_found, "{bug:?} is not found");
     }
 }
 
@@ -55,6 +58,13 @@ fn plan_without_hold(voters: usize) -> Plan {
         hold_clients_ms: 0,
         ..plan(voters)
     }
+}
+
+/// Adds a client of one server, and waits for its session.
+fn connected(ensemble: &mut Ensemble, index: usize, timeout_ms: i32) -> Result<usize, Violation> {
+    let client = ensemble.client(index, timeout_ms);
+    ensemble.until_connected(client)?;
+    Ok(client)
 }
 
 fn write(ensemble: &mut Ensemble, index: usize, count: usize) -> Result<(), Violation> {

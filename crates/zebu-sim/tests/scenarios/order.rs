@@ -117,8 +117,9 @@ fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
         let session = ensemble.session(client);
         for _ in 0..6 {
             ensemble.run_for(700 + seed * 13)?;
-            ensemble.pause(leader, 1600);
-            ensemble.run_for(3000)?;
+            // Longer than the session's timeout and its grace.
+            ensemble.pause(leader, 3200);
+            ensemble.run_for(4600)?;
         }
         let report = ensemble.report();
         assert_eq!((report.epochs, report.settles), (1, 0), "no server is given up");
@@ -126,6 +127,7 @@ fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
         ensemble.recover().map(|_| ())
     };
     let plan = Plan {
+        sync_ticks: 25,
         silence_ms: Some(0),
         ..plan(3)
     };

@@ -127,7 +127,7 @@ fn a_client_moves_with_requests_in_flight() {
             }
             ensemble.run_for((seed + round) % 12)?;
             for client in &clients {
-                ensemble.go(*client, usize::try_from(seed + round * 7).unwrap() % 3);
+                ensemble.go(*client, usize::try_from(seed + round * 7).unwrap() % 4);
             }
             for client in &clients {
                 ensemble.until_connected(*client)?;
@@ -138,7 +138,12 @@ fn a_client_moves_with_requests_in_flight() {
         }
         ensemble.recover().map(|_| ())
     };
-    holds(plan(3), scenario, &[Bug::RevalidatedEarly]);
+    // An observer receives no proposals, so it needs the leader to tell the earlier writes from the new ones.
+    let plan = Plan {
+        observers: 1,
+        ..plan(3)
+    };
+    holds(plan, scenario, &[Bug::RevalidatedEarly]);
 }
 
 /// A client sends create requests before and after `closeSession`. Then its connection breaks.

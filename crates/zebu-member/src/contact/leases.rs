@@ -1,0 +1,174 @@
+//! Renews the leases of sessions, and closes the connections whose leases have ended.
+
+use zebu_node::{Confirmation, Host as _, LearnerKey};
+use zebu_proto::Millis;
+use zebu_zab::LearnerId;
+
+use crate::fault::Fault;
+use crate::member::{Duty, Member};
+use crate::outside::{Event, MemberRole, Outside};
+
+/// A learner's last report of its active sessions.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LastReport {
+    at: Millis,
+    /// Whether the next report is overdue, and the sessions have got their grace.
+    has_stopped: bool,
+}
+
+impl<O: Outside> Member<O> {
+    /// Begins the leases of a server that has just synchronized with a quorum. Read-only sessions need none.
+    pub(crate) fn begin_leases(&mut self, out: &mut O, role: MemberRole) {
+        let now = out.host().mono();
+        self.close_lapsed(out, now);
+        match role {
+            MemberRole::ReadOnly | MemberRole::Looking => self.confirm(out, None),
+            MemberRole::Leader => self.confirm(out, Some(now)),
+            // The leader may have counted the timeouts of held clients for a while, and has no report of them yet.
+            MemberRole::Follower | MemberRole::Observer if self.node.has_connections() => {}
+            MemberRole::Follower | MemberRole::Observer => self.confirm_without_beats(out, now),
+        }
+        if let Some(contact) = &mut self.contact {
+            contact.plan_check(now);
+        }
+    }
+
+    /// Renews the leases although no leader has said that it hears this server.
+    pub(super) fn confirm_without_beats(&mut self, out: &mut O, now: Millis) {
+        // Leaders without beats ping twice in a tick, so no lease may end within one tick. This adds nothing unless
+        // `minSessionTimeout` is below its default.
+        let lease_ms_min = self.contact.as_ref().map_or(0, |contact| contact.times.lease_ms_min);
+        self.confirm(out, Some(now.plus(self.config.tick_ms.saturating_sub(lease_ms_min))));
+    }
+
+    /// Renews the leases up to a time that a round of pings has confirmed, and notes how long that has taken.
+    pub(super) fn take_confirmation(&mut self, out: &mut O, at: Millis) {
+        let Some(contact) = self
+            .contact
+            .as_mut()
+            .filter(|contact| contact.confirmed_at() != Some(at))
+        else {
+            return;
+        };
+        let now = out.host().mono();
+        let was_late = contact.is_late(now);
+        contact.lag.add(now.since(at), now);
+        self.confirm(out, Some(at));
+        if was_late && self.role == MemberRole::Leader {
+            self.renew_grace(now);
+        }
+    }
+
+    /// Renews the leases up to a time at which the leader had no quorum.
+    pub(super) fn renew_without_leader(&mut self, out: &mut O, at: Millis) {
+        if let Some(confirmation) = self.contact.as_mut().and_then(|contact| contact.confirmation.as_mut()) {
+            confirmation.leaderless_at = confirmation.leaderless_at.max(at);
+        }
+        self.publish_leases(out);
+    }
+
+    fn confirm(&mut self, out: &mut O, at: Option<Millis>) {
+        let has_grace = self.agreements.has_terms();
+        let Some(contact) = &mut self.contact else { return };
+        contact.confirmation = at.map(|at| Confirmation {
+            at,
+            has_grace,
+            usual_age_ms: contact.usual_age_ms(),
+            leaderless_at: contact.confirmation.map_or(Millis(0), |before| before.leaderless_at),
+        });
+        self.publish_leases(out);
+    }
+
+    fn publish_leases(&self, out: &mut O) {
+        if let Some(contact) = self.contact.as_ref().filter(|_| !self.has(Fault::IgnoresLeases)) {
+            out.host()
+                .read(|replica, _| replica.leases().confirm(contact.confirmation));
+        }
+    }
+
+    pub(super) fn close_lapsed(&mut self, out: &mut O, now: Millis) {
+        let Some(contact) = &self.contact else { return };
+        if contact.first_lapse().is_none_or(|at| now < at) {
+            return;
+        }
+        let unconfirmed_ms = contact.confirmed_at().map_or(0, |at| now.since(at));
+        let node = &mut self.node;
+        let lapsed = out
+            .host()
+            .read(|replica, outputs| node.close_lapsed(replica, now, outputs));
+        if !lapsed.is_empty() {
+            let connections = lapsed.len();
+            out.note(Event::LeasesLapsed {
+                connections,
+                unconfirmed_ms,
+            });
+        }
+        for conn in lapsed {
+            self.disconnected(out, conn);
+        }
+    }
+
+    /// Notes that a learner reports its active sessions. Call this before they are touched.
+    pub(crate) fn learner_reports(&mut self, id: LearnerId, key: LearnerKey, now: Millis) {
+        self.give_grace(now);
+        if let Some(contact) = &mut self.contact
+            && contact.learners.contains_key(&id)
+        {
+            let has_stopped = false;
+            if contact
+                .last_reports
+                .insert(key, LastReport { at: now, has_stopped })
+                .is_none()
+            {
+                let kept_ms = 2 * contact.times.sync_ms;
+                contact.last_reports.retain(|_, last| now.since(last.at) < kept_ms);
+            }
+        }
+    }
+
+    /// Extends the sessions of the learners whose reports have just stopped. An observer master reports them to its leader.
+    pub(super) fn give_grace(&mut self, now: Millis) {
+        let is_denied = self.has(Fault::DeniesGrace);
+        let Some(contact) = self.contact.as_mut().filter(|_| !is_denied) else {
+            return;
+        };
+        let times = contact.times;
+        for (key, last) in &mut contact.last_reports {
+            if now.since(last.at) > times.pause_ms() && !core::mem::replace(&mut last.has_stopped, true) {
+                let extended = self.node.give_grace(*key, last.at, last.at);
+                if let Duty::Learning(learning) = &mut self.duty {
+                    let touch = |(session, ms)| (session, i32::try_from(ms).unwrap_or(i32::MAX));
+                    learning.active_on_observers.extend(extended.into_iter().map(touch));
+                }
+            }
+        }
+    }
+
+    /// Extends the sessions of the absent learners again, because this leader had no quorum until now. The doubts of the
+    /// other voters may have renewed their leases, but only until `syncLimit` made them leave.
+    fn renew_grace(&mut self, now: Millis) {
+        let is_denied = self.has(Fault::ExpiresWithoutQuorum);
+        let Some(contact) = self.contact.as_mut().filter(|_| !is_denied) else {
+            return;
+        };
+        let times = contact.times;
+        for (key, last) in &contact.last_reports {
+            if (times.pause_ms()..2 * times.sync_ms).contains(&now.since(last.at)) {
+                self.node.give_grace(*key, last.at, now);
+            }
+        }
+    }
+
+    /// Returns when a leader that has not heard from a quorum as usual should next try to let sessions expire.
+    pub(crate) fn postponed_expiry(&self, now: Millis) -> Option<Millis> {
+        let contact = self.contact.as_ref().filter(|contact| contact.is_late(now))?;
+        (self.role == MemberRole::Leader && !self.has(Fault::ExpiresWithoutQuorum))
+            .then(|| now.plus(contact.times.beat_ms))
+    }
+
+    /// Returns whether this server leads, but has not heard from a quorum lately, for example after a pause.
+    pub(crate) fn doubts_own_leadership(&self, now: Millis) -> bool {
+        let is_overdue = self.contact.as_ref().is_some_and(|contact| contact.is_overdue(now));
+        self.role == MemberRole::Leader && is_overdue && !self.has(Fault::TrustsOwnLeadership)
+    }
+}

@@ -1,0 +1,79 @@
+//! What has become of the connections during a change of leader.
+
+use alloc::collections::BTreeMap;
+use core::fmt;
+
+/// Why a connection has not outlived a change of leader.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Loss {
+    /// The server holds no clients.
+    NotHeld,
+    /// The server stops.
+    Stopping,
+    /// The next role serves no clients, or only read-only ones.
+    NotServing,
+    /// No leader was there in time.
+    TimeOver,
+    /// The session is so short that its client must try another server early.
+    ShortSession,
+    /// The session could soon expire elsewhere.
+    Lease,
+    /// The tree was replaced or cut back.
+    NewTree,
+    /// The disk is full.
+    DiskFull,
+    /// Too much output was withheld.
+    TooMuchOutput,
+    /// The leader ties sessions to the link that has ended.
+    LinkOwnedSessions,
+    /// The handshake was unfinished.
+    Handshake,
+    /// The session has a newer connection, or its move to this one is not in the history and cannot be recorded.
+    Moved,
+    /// The session has ended, or the next leader knows another timeout for it.
+    Ended,
+    /// A write is not in the history, and cannot be forwarded again.
+    UnknownOutcome,
+}
+
+impl fmt::Display for Loss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotHeld => "holdClientsMs is 0",
+            Self::Stopping => "this server stops",
+            Self::NotServing => "this server serves no such clients in its new role",
+            Self::TimeOver => "no leader in time (holdClientsMs)",
+            Self::ShortSession => "session too short to wait longer",
+            Self::Lease => "session could soon expire elsewhere",
+            Self::NewTree => "the tree was replaced or cut back",
+            Self::DiskFull => "the disk is full",
+            Self::TooMuchOutput => "too much output waited",
+            Self::LinkOwnedSessions => "the leader would refuse their writes on the new link",
+            Self::Handshake => "handshake unfinished",
+            Self::Moved => "session may have moved",
+            Self::Ended => "session ended or has another timeout",
+            Self::UnknownOutcome => "a write cannot be forwarded again",
+        })
+    }
+}
+
+/// The outcome of one hold.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct HoldReport {
+    /// Number of connections that continue.
+    pub kept: usize,
+    /// How many of them will be closed at their next write, because a leader has not recorded moves.
+    pub kept_for_reads: usize,
+    /// Number of writes that were forwarded again.
+    pub repeated_writes: usize,
+    /// Number of closed connections for each reason.
+    pub lost: BTreeMap<Loss, usize>,
+}
+
+impl HoldReport {
+    pub(super) fn lose(&mut self, why: Loss, connections: usize) {
+        if connections > 0 {
+            *self.lost.entry(why).or_default() += connections;
+        }
+    }
+}

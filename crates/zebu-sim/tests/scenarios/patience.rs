@@ -1,0 +1,281 @@
+//! Scenarios in which a Java server keeps its connections and sessions, so zebu must keep them too.
+//!
+//! The limit for silence is 1 s, and `syncLimit` 2 s.
+
+use zebu_sim::{Bug, CreateMode, Ensemble, Impairment, Op, Plan, Violation};
+
+use crate::{connected, holds, plan, with_seeds, write};
+
+/// Checks that the clients still have their first connections, and can write.
+fn are_undisturbed(mut ensemble: Ensemble, clients: &[usize]) -> Result<(), Violation> {
+    ensemble.lengthen_links(0);
+    ensemble.run_for(1000)?;
+    for client in clients {
+        ensemble.answers(*client);
+        ensemble.ask(*client, &[Op::Set("/")]);
+        ensemble.run_for(1000)?;
+        assert_eq!(ensemble.attempts(*client), 1);
+        assert!(ensemble.answers(*client).contains(&0));
+    }
+    ensemble.recover().map(drop)
+}
+
+#[test]
+fn a_learner_whose_link_stalls_stays_with_its_leader_and_answers_reads() {
+    for is_observer in [false, true] {
+        let scenario = |seed, plan| {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            let leader = ensemble.leader()?;
+            let learner = if is_observer { 3 } else { (leader + 1) % 3 };
+            let client = connected(&mut ensemble, learner, 2400)?;
+            ensemble.stall_links(learner, 1800);
+            write(&mut ensemble, leader, 300)?;
+            assert!(ensemble.serves(learner));
+            ensemble.run_for(500)?;
+            are_undisturbed(ensemble, &[client])
+        };
+        let plan = Plan {
+            observers: 1,
+            ..plan(3)
+        };
+        holds(plan, scenario, &[Bug::LeaderLeftAlone]);
+    }
+}
+
+#[test]
+fn a_follower_that_holds_clients_gets_the_log_and_not_the_tree() {
+    with_seeds(|seed| {
+        let plan = Plan {
+            hold_clients_ms: 5000,
+            ..plan(3)
+        };
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let client = connected(&mut ensemble, (leader + 1) % 3, 30_000)?;
+        ensemble.reset_links((leader + 1) % 3);
+        write(&mut ensemble, leader, 60)?;
+        ensemble.unblock();
+        ensemble.run_for(3000)?;
+        assert!(ensemble.report().log_reads > 0);
+        are_undisturbed(ensemble, &[client])
+    });
+}
+
+#[test]
+fn a_paused_leader_is_awaited_if_an_election_would_take_longer() {
+    let conditions: [fn(&mut Ensemble); 2] = [
+        |ensemble| (0..3).for_each(|index| ensemble.impair(index, Impairment::SlowDisk(130), 0)),
+        |ensemble| ensemble.lengthen_links(70),
+    ];
+    for condition in conditions {
+        let scenario = |seed, plan| {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            let (leader, epochs) = (ensemble.leader()?, ensemble.report().epochs);
+            condition(&mut ensemble);
+            write(&mut ensemble, leader, 150)?;
+            ensemble.run_for(500)?;
+            ensemble.pause(leader, 1600);
+            ensemble.run_for(4000)?;
+            assert_eq!(ensemble.report().epochs, epochs);
+            ensemble.recover().map(drop)
+        };
+        holds(plan(3), scenario, &[Bug::SlowElectionIgnored]);
+    }
+}
+
+/// The leader steps down after a second. Java would serve, and the idle client needs answers to its pings.
+#[test]
+fn a_leader_whose_only_follower_stalls_keeps_its_clients_until_the_sync_limit() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let client = connected(&mut ensemble, leader, 6000)?;
+        ensemble.crash((leader + 1) % 3, false);
+        ensemble.run_for(500 + 200 * (seed % 8))?;
+        ensemble.stall_links((leader + 2) % 3, 4000);
+        ensemble.run_for(3000)?;
+        assert!(!ensemble.serves(leader));
+        ensemble.run_for(2000)?;
+        are_undisturbed(ensemble, &[client])
+    };
+    let plan = Plan {
+        sync_ticks: 25,
+        ..plan(3)
+    };
+    holds(plan, scenario, &[Bug::HeldLessThanJava]);
+}
+
+#[test]
+fn a_follower_that_has_lost_its_link_lets_short_sessions_go_early_and_the_others_in_time() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let follower = (ensemble.leader()? + 1) % 3;
+        let clients = [2000, 60_000].map(|timeout_ms| connected(&mut ensemble, follower, timeout_ms).unwrap());
+        ensemble.reset_links(follower);
+        for (ms, are_connected) in [(250, [false, true]), (800, [false, false])] {
+            ensemble.run_for(ms)?;
+            assert_eq!(clients.map(|client| ensemble.is_connected(client)), are_connected);
+        }
+        ensemble.recover().map(drop)
+    };
+    holds(plan(3), scenario, &[Bug::ShortSessionHeld, Bug::HeldTooLong]);
+}
+
+/// The simulator checks that the connection has ended when the session expires.
+#[test]
+fn the_session_of_an_idle_client_outlives_its_lease_by_the_time_to_reconnect() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let client = connected(&mut ensemble, (leader + 1) % 3, 1800)?;
+        ensemble.ask(client, &[Op::Create("/lock", CreateMode::Ephemeral)]);
+        ensemble.run_for(2000 + 70 * seed)?;
+        ensemble.isolate((leader + 1) % 3);
+        for (ms, is_connected, has_lock) in [(1450, true, true), (1400, false, true), (900, false, false)] {
+            ensemble.run_for(ms)?;
+            assert_eq!(ensemble.is_connected(client), is_connected);
+            assert_eq!(ensemble.has_node(leader, "/lock"), has_lock);
+        }
+        ensemble.recover().map(drop)
+    };
+    holds(plan(3), scenario, &[Bug::GraceDenied]);
+}
+
+#[test]
+fn a_local_session_needs_no_lease() {
+    with_seeds(|seed| {
+        let plan = Plan {
+            has_local_sessions: true,
+            ..plan(3)
+        };
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let follower = (ensemble.leader()? + 1) % 3;
+        let before = connected(&mut ensemble, follower, 900)?;
+        ensemble.stall_links(follower, 1800);
+        ensemble.run_for(1200)?;
+        let during = connected(&mut ensemble, follower, 900)?;
+        are_undisturbed(ensemble, &[before, during])
+    });
+}
+
+#[test]
+fn short_sessions_are_served_over_long_links() {
+    with_seeds(|seed| {
+        let plan = Plan {
+            observers: 1,
+            has_observer_masters: true,
+            ..plan(5)
+        };
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let clients: Vec<_> = (0..6)
+            .map(|index| connected(&mut ensemble, index, 1000).unwrap())
+            .collect();
+        for step in 1..=30 {
+            ensemble.lengthen_links(10 * step);
+            ensemble.run_for(400)?;
+        }
+        ensemble.run_for(5000)?;
+        are_undisturbed(ensemble, &clients)
+    });
+}
+
+#[test]
+fn followers_that_hear_each_other_keep_sessions_that_are_shorter_than_a_pause_of_the_leader() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let clients = [1, 2].map(|step| connected(&mut ensemble, (leader + step) % 3, 900).unwrap());
+        ensemble.pause(leader, 950 + 500 * (seed % 2));
+        ensemble.run_for(1000)?;
+        are_undisturbed(ensemble, &clients)
+    };
+    holds(plan(3), scenario, &[Bug::DoubtsIgnored]);
+}
+
+#[test]
+fn the_doubts_of_a_minority_renew_no_lease() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let client = connected(&mut ensemble, (leader + 1) % 5, 900)?;
+        for follower in [(leader + 1) % 5, (leader + 2) % 5] {
+            ensemble.block(leader, follower);
+            ensemble.block(follower, leader);
+        }
+        ensemble.run_for(900)?;
+        assert!(!ensemble.is_connected(client));
+        ensemble.recover().map(drop)
+    };
+    holds(plan(5), scenario, &[Bug::AnyDoubtTrusted]);
+}
+
+/// The leader gets its quorum back without the client's server. The simulator checks that the connection has ended when
+/// the session expires.
+#[test]
+fn a_session_whose_lease_was_renewed_by_doubts_does_not_expire_when_the_leader_is_back() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let follower = (leader + 1) % 3;
+        let client = connected(&mut ensemble, follower, 900)?;
+        ensemble.run_for(1000)?;
+        ensemble.block(leader, follower);
+        ensemble.block(follower, leader);
+        ensemble.run_for(100)?;
+        ensemble.stall_links(leader, 4000);
+        ensemble.run_for(4000)?;
+        assert_eq!(ensemble.attempts(client), 1);
+        ensemble.run_for(4000)?;
+        ensemble.recover().map(drop)
+    };
+    let plan = Plan {
+        sync_ticks: 25,
+        silence_ms: Some(0),
+        ..plan(3)
+    };
+    holds(plan, scenario, &[Bug::ExpiredWithoutQuorum]);
+}
+
+fn with_master() -> Plan {
+    Plan {
+        observers: 1,
+        has_observer_masters: true,
+        ..plan(3)
+    }
+}
+
+/// The session is created at once, but its client can send nothing until the transaction is committed.
+#[test]
+fn a_slow_handshake_does_not_use_up_the_timeout() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(seed, with_master())?;
+        (0..3).for_each(|index| ensemble.stall_disk(index, 1250 + 20 * seed));
+        let clients = [0, 1, 2, 3].map(|index| ensemble.client(index, 1500));
+        ensemble.run_for(1450)?;
+        // The master cannot pass on the first reports after the handshake.
+        ensemble.stall_links(3, 600);
+        ensemble.run_for(3000)?;
+        are_undisturbed(ensemble, &clients)
+    });
+}
+
+/// The observer's reports stall, and reach its master only when the master has lost the leader. The simulator checks that
+/// the connection has ended when the session expires.
+#[test]
+fn an_observer_master_confirms_only_reports_that_it_has_passed_on() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        connected(&mut ensemble, 3, 2100)?;
+        ensemble.run_for(2500)?;
+        ensemble.stall_links(3, 1700);
+        ensemble.run_for(1650)?;
+        // In half of the runs, this is the master.
+        let follower = (leader + 1 + usize::from(seed % 2 == 0)) % 3;
+        ensemble.block(leader, follower);
+        ensemble.block(follower, leader);
+        ensemble.run_for(4000)?;
+        ensemble.recover().map(drop)
+    };
+    holds(with_master(), scenario, &[Bug::UnrelayedReportConfirmed]);
+}
