@@ -32,7 +32,10 @@ pub struct Login {
 impl Login {
     /// Begins an exchange with the server on `host`. If the KDC has no ticket for this name, tries the host's other
     /// names. Java's client asks DNS first, although DNS deserves less trust than the name that the user wrote.
-    pub(crate) fn exchange(&self, host: &str) -> Result<ClientExchange, SaslError> {
+    ///
+    /// # Errors
+    /// If there is no ticket for any of the names.
+    pub fn exchange(&self, host: &str) -> Result<ClientExchange, SaslError> {
         let exchange = |host: &str| self.user.exchange(&self.servers.of(host));
         exchange(host).or_else(|error| {
             let others = self.servers.other_names(host, self.canonical_host);

@@ -188,6 +188,10 @@ impl<O: Outside> Member<O> {
     }
 
     fn learner_asked(&mut self, out: &mut O, id: LearnerId, message: &LearnerMessage<Bytes>) -> Result<(), Stopped> {
+        if let LearnerMessage::FollowerInfo { info, .. } = message {
+            let members = self.peer.members();
+            self.node.note_record_limit(info, |sid| members.is_voter(sid));
+        }
         let has_history = self.peer.is_synced(id);
         let is_leading = has_history && self.node.role() == NodeRole::Leading;
         // A leader that is handing over its leadership ignores new requests, because it may step down before they

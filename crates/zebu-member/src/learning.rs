@@ -12,7 +12,7 @@ use zebu_zab::LearnerEffect;
 
 use crate::asked::{Asked, AskedBy};
 use crate::fault::Fault;
-use crate::handover::TAKES_PART;
+use crate::handover::{ASKS_TO_DRAIN, TAKES_PART};
 use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
@@ -321,7 +321,8 @@ impl<O: Outside> Member<O> {
         match &mut message {
             LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.protocol_version |= REPORTS_ROOM | TAKES_PART | self.offer_for_terms();
+                info.protocol_version |= REPORTS_ROOM | TAKES_PART | ASKS_TO_DRAIN;
+                info.protocol_version |= self.offer_for_terms() | self.node.record_limit_bits();
             }
             _ => {}
         }

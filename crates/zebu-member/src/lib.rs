@@ -44,7 +44,7 @@ mod without_log;
 
 pub use crate::contact::ContactTimes;
 pub use crate::fault::Fault;
-pub use crate::handover::MoveRefusal;
+pub use crate::handover::{DrainAnswer, DrainWish, MoveRefusal};
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};
 pub use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, Outside};

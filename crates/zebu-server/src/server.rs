@@ -368,7 +368,7 @@ fn store_options(config: &Config) -> StoreOptions {
         },
         log_size_limit_bytes: storage.txn_log_size_limit_bytes.map_or(0, std::num::NonZeroU64::get),
         write_last_zxid_section: storage.serialize_last_processed_zxid,
-        record_bytes_max: defaults.record_bytes_max.max(4 * frame_bytes_max),
+        record_bytes_max: zebu_proto::quorum::QuorumPacket::record_bytes_max(frame_bytes_max),
         trust_empty: storage.snapshot_trust_empty,
         auto_create_dir: storage.datadir_autocreate,
         // A standalone server may create an empty database, because it has no other server to copy the data from.

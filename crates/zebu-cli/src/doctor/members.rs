@@ -1,16 +1,18 @@
 //! Examines the running servers: whether they agree on the leader, the data and the settings, and whether any of them
 //! reports a problem.
 //!
-//! Sends only four-letter words, and only to the given servers.
+//! Sends only four-letter words and a request for the settings of zebu servers, and only to the given servers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::{Value, json};
 use zebu_client::Server;
-use zebu_client::words::{Mode, Refusal};
+use zebu_client::words::{self, Mode, Refusal};
 use zebu_proto::quorum::QuorumConfig;
 use zebu_server::Config;
 
 use super::finding::Findings;
+use crate::ensemble::control;
 use crate::status::ask::{Ask, Seen};
 use crate::status::verdict::{self, Verdict};
 
@@ -29,6 +31,11 @@ const OWN_SETTINGS: [&str; 12] = [
     "secureClientPort",
     "serverId",
 ];
+
+/// The most important of the settings that only zebu servers report.
+const FRAME_LIMIT: &str = "jute.maxbuffer";
+/// Maximum number of these settings that are taken from one server.
+const MORE_SETTINGS_MAX: usize = 100;
 
 /// Maximum number of node paths listed in one finding.
 const PATHS_MAX: usize = 5;
@@ -73,6 +80,7 @@ impl Members<'_> {
         let target = ask.settle(&mut seen);
         let list = self.list(&seen);
         report(verdict::judge_selection(&list, &seen, target), &seen, findings);
+        seen.iter_mut().for_each(|one| add_settings(ask, one));
         drift(&seen, findings);
         self.outdated(&seen, findings);
         open_files(&seen, findings);
@@ -146,6 +154,24 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
     }
 }
 
+/// Adds the settings that `conf` leaves out, if the server reports them. Java servers and earlier releases do not.
+fn add_settings(ask: &Ask, one: &mut Seen) {
+    let is_zebu = one
+        .served
+        .as_ref()
+        .is_ok_and(|served| served.version.starts_with("zebu"));
+    let (Ok(configured), true) = (&mut one.configured, is_zebu) else {
+        return;
+    };
+    let Ok(Value::Object(settings)) = control::call(ask, &one.server, &json!({"command": "settings"})) else {
+        return;
+    };
+    for (key, value) in settings.iter().take(MORE_SETTINGS_MAX) {
+        let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+        configured.settings.insert(words::clean(key), words::clean(&value));
+    }
+}
+
 /// Reports settings that differ between the members of an ensemble.
 fn drift(seen: &[Seen], findings: &mut Findings) {
     let mut values: BTreeMap<&str, BTreeMap<&str, Vec<String>>> = BTreeMap::new();
@@ -178,7 +204,22 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
             "members with different limits behave differently after each election; use the same value in each zoo.cfg",
         );
     }
-    if is_checked && differing.is_empty() {
+    let tells_all = |one: &&Seen| {
+        let configured = one.configured.as_ref();
+        configured.is_ok_and(|configured| configured.settings.contains_key(FRAME_LIMIT))
+    };
+    let answering = seen.iter().filter(|one| one.served.is_ok());
+    let reticent: Vec<_> = answering
+        .filter(|one| !tells_all(one))
+        .map(|one| one.server.to_string())
+        .collect();
+    if seen.len() > 1 && !reticent.is_empty() {
+        findings.note(
+            "settings",
+            format!("{FRAME_LIMIT} and other settings were not compared for {}", reticent.join(", ")),
+            "Java servers and earlier zebu releases do not report them, nor servers that refuse conf; compare them by hand: a write that is too long for one of these servers makes it leave the ensemble",
+        );
+    } else if is_checked && differing.is_empty() {
         findings.good("settings", "all members that report their settings have the same ones");
     }
     if versions.len() > 1 {
@@ -427,12 +468,12 @@ mod tests {
     #[test]
     fn settings_that_differ_between_members_are_reported_with_their_servers() {
         let answers = |tick: &str| {
-            let text = format!("tickTime={tick}\nclientPort={tick}\nserverId=0\n");
-            zebu_client::words::conf(&text).unwrap()
+            let text = format!("tickTime={tick}\nclientPort={tick}\nserverId=0\njute.maxbuffer=1\n");
+            words::conf(&text).unwrap()
         };
         let seen = ["2000", "3000"].map(|tick| Seen {
             server: Server::new(&format!("zk{tick}"), 1),
-            served: zebu_client::words::srvr(SRVR),
+            served: words::srvr(SRVR),
             monitored: Err(Refusal::NotAllowed),
             configured: Ok(answers(tick)),
             digests: Err(Refusal::NotAllowed),
@@ -447,12 +488,30 @@ mod tests {
     }
 
     #[test]
+    fn settings_that_a_server_does_not_report_are_not_called_equal() {
+        let seen = [("new", "jute.maxbuffer=1\n"), ("java", "")].map(|(host, more)| Seen {
+            server: Server::new(host, 1),
+            served: words::srvr(SRVR),
+            monitored: Err(Refusal::NotAllowed),
+            configured: words::conf(&format!("tickTime=1\nclientPort=1\nserverId=0\n{more}")),
+            digests: Err(Refusal::NotAllowed),
+        });
+        let mut findings = Findings::default();
+        drift(&seen, &mut findings);
+        let facts: Vec<_> = findings.0.iter().map(|finding| &finding.fact).collect();
+        assert_eq!(
+            facts,
+            ["jute.maxbuffer and other settings were not compared for java:1"]
+        );
+    }
+
+    #[test]
     fn clocks_are_compared_with_each_other() {
         let seen = |ahead_ms: [i64; 2]| {
             ahead_ms.map(|ms| Seen {
                 server: Server::new("zk", 1),
-                served: zebu_client::words::srvr(SRVR),
-                monitored: Ok(zebu_client::words::Monitored {
+                served: words::srvr(SRVR),
+                monitored: Ok(words::Monitored {
                     clock_ahead_ms: Some(ms),
                     ..Default::default()
                 }),

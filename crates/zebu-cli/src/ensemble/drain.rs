@@ -1,16 +1,21 @@
 //! `zebu drain`.
 
+use std::thread;
 use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
 use zebu_client::words::Mode;
+use zebu_client::{Server, Servers};
 
 use super::operator::{Done, Halt, Operator, Options};
 use super::survey::{State, Survey};
 use super::{CODES, leader};
 use crate::exit_codes::{self, Failure};
 use crate::options::duration;
+
+/// After drains have collided, each waits this long for each unit of its server's id, so that one of them comes first.
+const STAGGER: Duration = Duration::from_millis(50);
 
 /// Move a server's clients to the other members, so that it can be stopped.
 ///
@@ -32,23 +37,27 @@ pub(crate) struct Drain {
     /// Drain even if the other servers are no quorum, or none of them can lead.
     #[arg(long)]
     force: bool,
+    /// Client ports of the other members. Needed only if their list lacks them, and some run Java or an earlier zebu.
+    #[arg(long, value_name = "HOST:PORT[,HOST:PORT...]")]
+    others: Option<String>,
     #[command(flatten)]
     pub(super) options: Options,
 }
 
 impl Drain {
-    pub(super) fn run(&self, operator: &Operator) -> Result<Done, Failure> {
+    pub(super) fn run(&self, operator: &mut Operator) -> Result<Done, Failure> {
         let [server] = &operator.named[..] else {
             return Err(Failure::of_arguments("name exactly one server to drain".to_owned()));
         };
-        let request = match self.undo {
-            true => json!({"command": "drain", "undo": true}),
-            false => json!({"command": "drain", "over_ms": self.over.as_millis()}),
-        };
+        let server = &server.clone();
+        if let Some(others) = &self.others {
+            operator.named.extend(Servers::parse(others)?.servers);
+        }
+        let operator = &*operator;
         let (survey, before) = operator.until(|| {
             let survey = Survey::take(operator, None);
             let before = self.check(&survey)?;
-            operator.call(server, request.clone())?;
+            self.send(operator, server, &survey, &before)?;
             Ok((survey, before))
         })?;
         let changed = before.draining == self.undo;
@@ -64,14 +73,16 @@ impl Drain {
         }
         let mut text = format!("{server} is drained; clients moved: {}", before.clients);
         json["clients_moved"] = before.clients.into();
+        let mut loss = None;
         match survey.found[0]
             .sid
             .map_or(Ok(None), |sid| leader::move_away(operator, &survey, sid))
         {
             Ok(None) => {}
-            Ok(Some(new)) => {
-                text = format!("server {new} leads now\n{text}");
-                json["leader"] = new.0.into();
+            Ok(Some(moved)) => {
+                text = format!("server {} leads now\n{text}", moved.leader);
+                json["leader"] = moved.leader.0.into();
+                loss = moved.loss();
             }
             Err(failure) if self.force => operator.note(&format!("the leadership has not moved: {}", failure.text)),
             Err(failure) => {
@@ -87,7 +98,55 @@ impl Drain {
             State { clients: 0, .. } => Ok(()),
             State { clients, .. } => Err(Halt::NotYet(format!("{server} is draining; clients left: {clients}"))),
         })?;
+        match loss {
+            Some(loss) if !self.force => return Err(Failure::of_server(format!("{server} is drained, and {loss}"))),
+            Some(loss) => operator.note(&loss),
+            None => {}
+        }
         Ok(Done { text, json })
+    }
+
+    /// Begins or ends the drain.
+    ///
+    /// The survey is already old, and other drains may have begun since. The leader knows, and the server asks it. Where
+    /// that is not possible, the drain begins, and is undone unless a second survey still finds a quorum: of drains at the
+    /// same time, the later one then sees the earlier one.
+    fn send(&self, operator: &Operator, server: &Server, survey: &Survey, before: &State) -> Result<(), Halt> {
+        let undo = || {
+            operator
+                .call(server, json!({"command": "drain", "undo": true}))
+                .map(drop)
+        };
+        if self.undo {
+            return undo();
+        }
+        let sid = survey.found[0].sid;
+        let needs_quorum = !self.force && sid.is_some_and(|sid| survey.list.is_participant(sid));
+        let must_check = needs_quorum && !survey.has_seen_quorum(sid);
+        let mut request = json!({"command": "drain", "over_ms": self.over.as_millis()});
+        if before.asks_to_drain() {
+            request["force"] = self.force.into();
+            request["must_check"] = must_check.into();
+        } else if must_check {
+            return Err(Halt::Refused(format!(
+                "{server} runs an earlier zebu, and does not know which servers are draining; name the client ports of the other members with --others, or use --force"
+            )));
+        }
+        let is_checked = operator.call(server, request)?["checked"] == true;
+        if !needs_quorum || is_checked {
+            return Ok(());
+        }
+        let after = Survey::take(operator, None);
+        let lack = match after.check_quorum(&survey.list, sid) {
+            Ok(()) if after.has_seen_quorum(sid) => return Ok(()),
+            Ok(()) => Halt::Down("this would cost the quorum: too few of the other voters answer".to_owned()),
+            Err(lack) => lack,
+        };
+        if !before.draining {
+            undo()?;
+            thread::sleep(STAGGER * sid.map_or(0, |sid| (sid.0.unsigned_abs() % 8) as u32));
+        }
+        Err(lack)
     }
 
     /// Returns the state of the server, if the ensemble can do without it.

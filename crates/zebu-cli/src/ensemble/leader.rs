@@ -12,6 +12,7 @@ use crate::exit_codes::{self, Failure};
 /// Hand the leadership to another server, without disconnecting clients.
 ///
 /// The leader, which must be a zebu server, finishes the writes in flight and hands over to a voter that is up to date.
+/// If clients are disconnected all the same, the command says so and fails.
 /// Needs the superuser, all permissions on / by name, or the permission for reconfig.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
@@ -35,7 +36,13 @@ impl MoveLeader {
         })?;
         let new = match successor == Some(old) {
             true => old,
-            false => await_successor(operator, &before)?,
+            false => {
+                let moved = await_successor(operator, &before)?;
+                if let Some(loss) = moved.loss() {
+                    return Err(Failure::of_server(loss));
+                }
+                moved.leader
+            }
         };
         if let Some(wanted) = self.id.filter(|wanted| *wanted != new.0) {
             let text = format!("server {new} was elected instead of server {wanted}; see zebu status, and try again");
@@ -51,8 +58,30 @@ impl MoveLeader {
     }
 }
 
-/// Moves the leadership away if `sid` has it, and returns the new leader.
-pub(super) fn move_away(operator: &Operator, survey: &Survey, sid: Sid) -> Result<Option<Sid>, Failure> {
+/// The outcome of a handover.
+pub(super) struct Moved {
+    pub(super) leader: Sid,
+    /// The servers that have disconnected clients, and how many.
+    clients_lost: Vec<(Sid, u64)>,
+}
+
+impl Moved {
+    /// Describes the harm to clients, if there was any.
+    pub(super) fn loss(&self) -> Option<String> {
+        let describe = |(sid, count): &(Sid, u64)| format!("{count} on server {sid}");
+        let lost: Vec<_> = self.clients_lost.iter().map(describe).collect();
+        (!lost.is_empty()).then(|| {
+            format!(
+                "server {} leads now, but clients were disconnected: {}; the logs of these servers say why. If the change took too long, check the disks (zebu doctor) and holdClientsMs",
+                self.leader,
+                lost.join(", ")
+            )
+        })
+    }
+}
+
+/// Moves the leadership away if `sid` has it.
+pub(super) fn move_away(operator: &Operator, survey: &Survey, sid: Sid) -> Result<Option<Moved>, Failure> {
     if !leader(survey).is_ok_and(|(leader, _)| leader == sid) {
         return Ok(None);
     }
@@ -113,8 +142,8 @@ fn check_fit(survey: &Survey, sid: Sid) -> Result<(), Halt> {
     }
 }
 
-/// Waits until the old leader follows and the others serve again. Returns the new leader.
-fn await_successor(operator: &Operator, before: &Survey) -> Result<Sid, Failure> {
+/// Waits until the old leader follows and the others serve again.
+fn await_successor(operator: &Operator, before: &Survey) -> Result<Moved, Failure> {
     operator.until(|| {
         let (old, leader) = leader(before)?;
         let state = State::of(operator, &leader.seen.server).map_err(Halt::after_change)?;
@@ -125,7 +154,11 @@ fn await_successor(operator: &Operator, before: &Survey) -> Result<Sid, Failure>
             Some(new) if new == old => Err(Halt::NotYet(format!("server {old} still leads; see its log"))),
             Some(new) => {
                 let now = Survey::of_ensemble(operator, None).map_err(Halt::after_change)?;
-                now.check_back(before).map(|()| new)
+                now.check_back(before)?;
+                Ok(Moved {
+                    leader: new,
+                    clients_lost: now.clients_lost(before),
+                })
             }
         }
     })

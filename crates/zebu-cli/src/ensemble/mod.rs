@@ -45,8 +45,8 @@ impl Command {
 }
 
 /// Does the work, and prints its result. A closed pipe does not change the exit code.
-fn report(options: &Options, work: impl FnOnce(&Operator) -> Result<Done, Failure>) -> ExitCode {
-    let result = Operator::new(options).and_then(|operator| work(&operator));
+fn report(options: &Options, work: impl FnOnce(&mut Operator) -> Result<Done, Failure>) -> ExitCode {
+    let result = Operator::new(options).and_then(|mut operator| work(&mut operator));
     let _ = match (&result, options.json) {
         (Ok(done), true) => writeln!(io::stdout(), "{:#}", done.json),
         (Ok(done), false) => writeln!(io::stdout(), "{}", control::printable(done.text.trim_end())),

@@ -104,9 +104,23 @@ impl Operator {
     }
 
     /// Sends a control request with the user's login.
-    pub(super) fn call(&self, server: &Server, mut request: Value) -> Result<Value, Halt> {
+    pub(super) fn call(&self, server: &Server, request: Value) -> Result<Value, Halt> {
+        self.call_by(control::call_with_login, server, request)
+    }
+
+    /// Like [`Self::call`], but without SASL, whose logins are too costly for a request that is repeated often.
+    pub(super) fn poll(&self, server: &Server, request: Value) -> Result<Value, Halt> {
+        self.call_by(control::call, server, request)
+    }
+
+    fn call_by(
+        &self,
+        call: fn(&Ask, &Server, &Value) -> Result<Value, CallError>,
+        server: &Server,
+        mut request: Value,
+    ) -> Result<Value, Halt> {
         request["auth"] = self.auth.as_ref().map(Secret::reveal).into();
-        control::call(&self.ask, server, &request).map_err(|error| {
+        call(&self.ask, server, &request).map_err(|error| {
             let text = format!("{server}: {error}");
             match error {
                 CallError::Refused { status: 401, .. } => Halt::Refused(format!("{text}; {LOGIN_HINT}")),

@@ -3,7 +3,7 @@
 use std::thread;
 
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use zebu_client::Server;
 use zebu_client::words::{self, Configured, Level, Mode, Refusal};
 use zebu_proto::Sid;
@@ -24,13 +24,33 @@ pub(super) struct State {
     peers: Vec<i64>,
     pub(super) draining: bool,
     pub(super) clients: u64,
+    /// The number of clients that the server has disconnected while it had no leader. Earlier releases do not count.
+    clients_lost: Option<u64>,
     /// The list of servers, if the caller may see it.
     members: Option<String>,
 }
 
 impl State {
     pub(super) fn of(operator: &Operator, server: &Server) -> Result<Self, Halt> {
-        let answer = operator.call(server, json!({"command": "state"}))?;
+        Self::read(server, operator.poll(server, json!({"command": "state"}))?)
+    }
+
+    /// Like [`Self::of`], but logs in by SASL if the server does not show its list otherwise.
+    fn with_list(operator: &Operator, server: &Server) -> Result<Self, Halt> {
+        match Self::of(operator, server)? {
+            Self { members: None, .. } if operator.ask.protection.login.is_some() => {
+                Self::read(server, operator.call(server, json!({"command": "state"}))?)
+            }
+            state => Ok(state),
+        }
+    }
+
+    /// Returns whether the server asks its leader before a drain. That came with the count of lost clients.
+    pub(super) const fn asks_to_drain(&self) -> bool {
+        self.clients_lost.is_some()
+    }
+
+    fn read(server: &Server, answer: Value) -> Result<Self, Halt> {
         Self::deserialize(answer).map_err(|error| Halt::Refused(format!("{server}: invalid answer: {error}")))
     }
 }
@@ -53,7 +73,7 @@ impl Found {
             Err(Refusal::NotServing) => control::call(ask, server, &json!({"command": "state"})).is_ok(),
             Err(_) => false,
         };
-        let state = is_zebu.then(|| State::of(operator, server).ok()).flatten();
+        let state = is_zebu.then(|| State::with_list(operator, server).ok()).flatten();
         let told = state.as_ref().and_then(|state| {
             Some(Configured {
                 sid: state.id,
@@ -215,6 +235,24 @@ impl Survey {
             list.participants().count(),
             lacks.join(", ")
         )))
+    }
+
+    /// Returns whether the voters that have said themselves that they serve are a quorum without `spared`.
+    pub(super) fn has_seen_quorum(&self, spared: Option<Sid>) -> bool {
+        // A zebu server that has answered `srvr`, but not the request for its state, may be draining too.
+        let stays = |one: &Found| !one.is_draining() && (one.state.is_some() || one.complaint().is_none());
+        let counts = |sid| Some(sid) != spared && self.is_up(sid) && self.member(sid).is_some_and(stays);
+        self.list.contains_quorum_where(counts)
+    }
+
+    /// Returns how many clients each member has disconnected for lack of a leader since `before`, if any.
+    pub(super) fn clients_lost(&self, before: &Self) -> Vec<(Sid, u64)> {
+        let count = |survey: &Self, sid| survey.member(sid)?.state.as_ref()?.clients_lost;
+        // A leader with `leaderServes=no` is meant to send its clients away.
+        let serves = |sid: &Sid| self.member(*sid).is_some_and(|one| one.seen.served.is_ok());
+        let members = self.list.members.keys().copied().filter(serves);
+        let lost = members.filter_map(|sid| Some((sid, count(self, sid)?.checked_sub(count(before, sid)?)?)));
+        lost.filter(|(_, count)| *count > 0).collect()
     }
 
     /// Fails unless the members that served `before` serve now.

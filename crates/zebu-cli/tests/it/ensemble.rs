@@ -1,9 +1,10 @@
 //! Tests `zebu move-leader`, `zebu drain` and `zebu member` against zebu ensembles.
 
-use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::process::Command;
 use std::time::Duration;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -27,6 +28,11 @@ struct Servers {
 
 impl Servers {
     fn start(more: &str) -> Self {
+        Self::start_with(more, |_, config| config)
+    }
+
+    /// Like [`Servers::start`], but `edit` gets each server's id and `zoo.cfg`, and returns the file to use.
+    fn start_with(more: &str, edit: impl Fn(usize, String) -> String) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let admin = ports::free_ports(1).unwrap();
         let lines = [
@@ -46,7 +52,11 @@ impl Servers {
             Place::loopback_free(4).unwrap(),
         );
         let mut ensemble = Ensemble::prepare(&workspace, dir.path(), &setup, &[Product::Zebu; 4], &places).unwrap();
-        (0..3).for_each(|index| ensemble.member(index).start().unwrap());
+        for index in 0..3 {
+            let file = ensemble.member(index).folder().join("zoo.cfg");
+            fs::write(&file, edit(index + 1, fs::read_to_string(&file).unwrap())).unwrap();
+            ensemble.member(index).start().unwrap();
+        }
         let admin = ([127, 0, 0, 1], admin).into();
         let servers = Self { ensemble, dir, admin };
         zebu_testkit::wait::until("three servers work", || {
@@ -83,6 +93,16 @@ impl Servers {
             self.admin,
             format!("POST /commands/{command} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes(),
         )
+    }
+
+    /// Sends a control request as the superuser. `fields` are JSON.
+    fn control(&self, sid: usize, fields: &str) -> Value {
+        let line = format!("zebu{{\"auth\":\"{SUPER}\",{fields}}}\n");
+        serde_json::from_str(&socket::word(self.at(sid), line.as_bytes())).unwrap()
+    }
+
+    fn draining(&self) -> [bool; 3] {
+        [1, 2, 3].map(|sid| self.control(sid, r#""command":"state""#)["draining"] == true)
     }
 
     fn is_ready(&self) -> bool {
@@ -159,6 +179,124 @@ fn drained_server_gives_up_leadership_and_clients_until_that_is_undone() {
     assert_eq!(servers.done(1, "drain --undo")["changed"], true);
     assert!(servers.is_ready());
     Session::new(servers.at(1), 40_000).create("/back", b"");
+}
+
+/// Runs `work` for the three servers at the same time.
+fn on_all<T: Send>(work: impl Fn(usize) -> T + Sync) -> [T; 3] {
+    let work = &work;
+    thread::scope(|scope| {
+        [1, 2, 3]
+            .map(|sid| scope.spawn(move || work(sid)))
+            .map(|thread| thread.join().unwrap())
+    })
+}
+
+#[test]
+fn of_drains_at_the_same_time_only_one_is_permitted() {
+    let servers = Servers::start("");
+    let by_command = |sid| zebu(SUPER, &format!("drain --over 0s -s {}", servers.at(sid))).0 == 0;
+    let by_request = |sid| servers.control(sid, r#""command":"drain""#)["error"].is_null();
+    for drain in [&by_command as &(dyn Fn(usize) -> bool + Sync), &by_request, &by_request] {
+        zebu_testkit::wait::until("one drain is permitted", || {
+            let (succeeded, draining) = (on_all(drain), servers.draining());
+            assert!(draining.iter().filter(|is| **is).count() <= 1, "{draining:?}");
+            assert!(
+                (0..3).all(|index| draining[index] || !succeeded[index]),
+                "{succeeded:?}"
+            );
+            on_all(|sid| servers.done(sid, "drain --undo"));
+            succeeded.contains(&true)
+        });
+    }
+}
+
+#[test]
+fn drains_are_counted_although_the_list_has_no_client_ports() {
+    let servers = Servers::start_with("reconfigEnabled=false", |sid, config| {
+        let own = config.lines().find(|line| line.starts_with(&format!("server.{sid}=")));
+        let port = own.unwrap().rsplit(':').next().unwrap();
+        let lines: Vec<_> = config.lines().filter_map(|line| line.split(';').next()).collect();
+        format!("{}\nclientPortAddress=127.0.0.1\nclientPort={port}\n", lines.join("\n"))
+    });
+    let leader = servers.ensemble.wait_for_leader(PATIENCE).unwrap() + 1;
+    let others = [1, 2, 3].into_iter().filter(|sid| *sid != leader);
+    // This moves the leadership, so the next leader has to learn of the drain.
+    servers.done(leader, "drain --over 0s");
+    for sid in others.clone() {
+        servers.refused(SUPER, sid, "drain", "would cost the quorum");
+    }
+    assert_eq!(servers.draining(), [1, 2, 3].map(|sid| sid == leader));
+    servers.done(leader, "drain --undo");
+    servers.done(others.min().unwrap(), "drain --over 0s");
+    servers.refused(SUPER, leader, "drain", "would cost the quorum");
+}
+
+#[test]
+fn handover_that_disconnects_clients_fails() {
+    let servers = Servers::start("holdClientsMs=1");
+    zebu_testkit::wait::until("a handover outlasts the hold", || {
+        let clients = [1, 2, 3].map(|sid| Session::new(servers.at(sid), 40_000));
+        let (code, text) = zebu(SUPER, &format!("move-leader --wait -s {}", servers.at(1)));
+        let are_kept = clients.map(|mut client| client.must(&Op::Exists("/".into())).is_ok()) == [true; 3];
+        assert_eq!(code, i32::from(!are_kept), "{text}");
+        assert_eq!(text.contains("clients were disconnected: "), !are_kept, "{text}");
+        !are_kept
+    });
+}
+
+#[test]
+fn superuser_of_sasl_may_drain_and_move_the_leader() {
+    const ENFORCED: &str = "authProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider\nsessionRequireClientSASLAuth=true";
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str, text: &str| {
+        fs::write(dir.path().join(name), text).unwrap();
+        dir.path().join(name).display().to_string()
+    };
+    let users =
+        r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_root="pw" user_bob="pw"; };"#;
+    let servers = Servers::start(&format!(
+        "java.security.auth.login.config={}\nsuperUser=root\n{ENFORCED}\n4lw.commands.whitelist=srvr",
+        file("jaas.conf", users)
+    ));
+    let (right, wrong) = (file("right", "pw"), file("wrong", "other"));
+    for words in ["move-leader", "drain --over 0s", "drain --undo"] {
+        let as_user = |user, password| format!("{words} --user {user} --password-file {password}");
+        let (code, text) = zebu("", &format!("{} --wait -s {}", as_user("root", &right), servers.at(1)));
+        assert_eq!(code, 0, "{words}: {text}");
+    }
+    let undo = |user, password| format!("drain --undo --user {user} --password-file {password}");
+    servers.refused("", 1, &undo("bob", &right), "not authorized");
+    servers.refused("", 1, &undo("root", &wrong), "the login by SASL has failed");
+    let words = format!("{} -s {}", undo("root", &wrong), servers.at(1));
+    assert_eq!(zebu(SUPER, &words).0, 0, "the other login is enough");
+    let token = |text: &str| format!("zebu{}\n", json!({"command": "sasl", "token": text}));
+    let answer = socket::word(servers.at(1), token("not Base64").as_bytes());
+    assert!(answer.contains("invalid value"), "{answer}");
+    // A login that has only begun proves nothing.
+    let mut caller = BufReader::new(socket::connect(servers.at(1)));
+    for (line, expected) in [
+        (&*token(""), "token"),
+        ("zebu{\"command\":\"drain\"}\n", "not authorized"),
+    ] {
+        caller.get_mut().write_all(line.as_bytes()).unwrap();
+        let mut answer = String::new();
+        caller.read_line(&mut answer).unwrap();
+        assert!(answer.contains(expected), "{answer}");
+    }
+}
+
+#[test]
+fn doctor_names_the_member_with_another_jute_maxbuffer() {
+    let servers = Servers::start_with("", |sid, config| match sid {
+        2 => config + "jute.maxbuffer=8000000\n",
+        _ => config,
+    });
+    let [one, two, three] = [1, 2, 3].map(|sid| servers.at(sid));
+    let (_, text) = zebu("", &format!("doctor --json {one} {two} {three}"));
+    let fact = format!("jute.maxbuffer differs: 1048575 at {one}, {three}; 8000000 at {two}");
+    assert!(text.contains(&fact) && !text.contains("the same ones"), "{text}");
+    let (_, text) = zebu("", &format!("doctor --json {one} {three}"));
+    assert!(text.contains("the same ones"), "{text}");
 }
 
 #[test]
@@ -266,7 +404,9 @@ fn invalid_requests_change_nothing() {
         assert!(servers.post(SUPER, command, body).contains(" 400 "), "{command} {body}");
     }
     assert!(servers.is_ready());
-    assert!(servers.post(SUPER, "drain", "").contains(" 200 "));
+    zebu_testkit::wait::until("the leader permits the drain", || {
+        servers.post(SUPER, "drain", "").contains(" 200 ")
+    });
     assert!(!servers.is_ready());
 }
 

@@ -3,6 +3,10 @@
 use std::fs;
 use std::os::unix::net::UnixDatagram;
 use std::process::{Command, Stdio};
+use std::thread;
+use std::time::Duration;
+
+use zebu_testkit::client::{Op, Session};
 
 use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, signal, terminate};
 
@@ -37,6 +41,30 @@ fn server_logs_its_state_on_sigquit_and_continues() {
         assert!(text.contains(&format!("thread name={thread} ")), "{thread}: {text}");
     }
     assert_eq!(server.terminate().code(), Some(0));
+}
+
+#[test]
+fn pause_of_a_busy_server_is_logged() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("log");
+    let mut command = serve();
+    command
+        .args(["-D", "forceSync=no"])
+        .stderr(fs::File::create(&log).unwrap());
+    let server = Serving::start(command);
+    let mut client = Session::new(server.address().parse().unwrap(), 40_000);
+    let writes = vec![Op::set("/", "", -1); 2000];
+    for _ in 0..2 {
+        let before = fs::read_to_string(&log).unwrap().matches("did not run").count();
+        client.send_together(&writes);
+        client.reply().unwrap();
+        signal(server.id(), "STOP");
+        // The pause is the fault under test. A longer one would do as well.
+        thread::sleep(Duration::from_millis(1100));
+        signal(server.id(), "CONT");
+        log_with(&log, "did not run", before + 1);
+        (1..writes.len()).for_each(|_| drop(client.reply().unwrap()));
+    }
 }
 
 #[test]
@@ -107,7 +135,7 @@ fn systemd_is_told_of_load_start_reload_and_stop() {
     assert!(Command::new("mkfifo").arg(&config).status().unwrap().success());
     let mut command = serve();
     command.arg(&config).env("NOTIFY_SOCKET", address).stderr(Stdio::null());
-    let starting = std::thread::spawn(|| Serving::start(command));
+    let starting = thread::spawn(|| Serving::start(command));
     notified(&socket, "EXTEND_TIMEOUT_USEC=");
     notified(&socket, "EXTEND_TIMEOUT_USEC=");
     fs::write(&config, "").unwrap();

@@ -1,6 +1,7 @@
 //! Four-letter words: [`send`] asks a server, and the function with the word's name parses the response.
 
 mod answer;
+mod dialogue;
 
 use std::io::{self, Read as _};
 use std::time::{Duration, Instant};
@@ -11,6 +12,7 @@ pub use self::answer::{
     Condition, Configured, Digests, Level, Mode, Monitored, Refusal, Served, Zxid, accepted, clean, conditions, conf,
     field, hash, is_refusal, mntr, product, srvr,
 };
+pub use self::dialogue::Dialogue;
 use crate::channel::{Channel, left, too_late};
 use crate::servers::Server;
 

@@ -51,6 +51,7 @@ mod local;
 mod moves;
 mod prepare;
 pub(crate) mod reconfig;
+mod record_limit;
 mod refusal;
 mod repeat;
 mod reply;
@@ -157,6 +158,7 @@ pub struct Node<C> {
 struct Common<C> {
     config: NodeConfig,
     settings: Settings,
+    record_limits: record_limit::RecordLimits,
     next_session: SessionId,
     /// A copy of [`zebu_tree::Tree::unfinished_restore`], which saves a lookup for each write.
     unfinished_restore: Option<UnfinishedRestore>,
@@ -282,6 +284,7 @@ impl<C: Connection> Node<C> {
             common: Common {
                 next_session: first_session_id(config.sid, settings.owner_rules, now.wall, config.session_salt),
                 config,
+                record_limits: record_limit::RecordLimits::new(settings.txn_bytes_max),
                 settings,
                 unfinished_restore: None,
                 session_portion: None,

@@ -2,9 +2,10 @@
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
-use crate::{Id, Zxid};
+use crate::{Id, OpCode, Zxid};
 
 /// Maximum total length of the client identities (`authinfo`) in a packet, in bytes. Java ZooKeeper has no such limit.
 ///
@@ -127,6 +128,43 @@ pub struct QuorumPacket<'a> {
 }
 
 impl<'a> QuorumPacket<'a> {
+    /// The length of a transaction or a node that every zebu server accepts, whatever its settings are.
+    pub const RECORD_BYTES_COMMON: usize = 64 << 20;
+
+    /// Returns the length of the longest transaction or node that a server with this `jute.maxbuffer` accepts. The
+    /// limit is the same for links and files: a server must be able to receive what the others have stored, and to read
+    /// back what it has received.
+    #[must_use]
+    pub fn record_bytes_max(frame_bytes_max: usize) -> usize {
+        Self::RECORD_BYTES_COMMON.max(frame_bytes_max.saturating_mul(4))
+    }
+
+    /// If `bytes` begin with a REQUEST whose data is longer than `data_bytes_max`, turns the start of the packet into a
+    /// multi without a body, which a leader answers with an error. Returns the range of the bytes that the caller must
+    /// then drop. The range may end beyond the bytes that have arrived.
+    ///
+    /// Returns `None` for all other packets, and while the head of the request is incomplete.
+    pub fn cut_long_request(bytes: &mut [u8], data_bytes_max: usize) -> Option<Range<usize>> {
+        const DATA_AT: usize = HEAD_BYTES + 4;
+        /// Session, xid and opcode.
+        const KEPT: u8 = 16;
+        const BODY_AT: usize = DATA_AT + KEPT as usize;
+        let len = Self::request_bytes(bytes).filter(|len| *len > data_bytes_max.max(KEPT.into()))?;
+        let head = bytes.first_chunk_mut::<BODY_AT>()?;
+        head[HEAD_BYTES..DATA_AT].copy_from_slice(&i32::from(KEPT).to_be_bytes());
+        head[BODY_AT - 4..].copy_from_slice(&OpCode::Multi.code().to_be_bytes());
+        Some(BODY_AT..DATA_AT + len)
+    }
+
+    /// Returns the length of the data if `bytes` begin with a REQUEST.
+    #[must_use]
+    pub fn request_bytes(bytes: &[u8]) -> Option<usize> {
+        let mut reader = Reader::new(bytes);
+        let is_request = reader.int("type").ok()? == PacketType::Request.code();
+        reader.long("zxid").ok().filter(|_| is_request)?;
+        usize::try_from(reader.int("data").ok()?).ok()
+    }
+
     /// Reads the packet at the start of the received bytes. Returns the packet and its length, or `None` if more bytes
     /// are needed.
     ///
@@ -335,6 +373,25 @@ mod tests {
         let mut bytes = head;
         bytes.int(100);
         assert_eq!(QuorumPacket::decode(&bytes, 100), Ok(None));
+    }
+
+    #[test]
+    fn request_above_the_limit_is_cut_down_to_an_empty_multi() {
+        let request = |op: OpCode, body: &[u8]| {
+            let data = [&[1; 12], &op.code().to_be_bytes()[..], body].concat();
+            encoded(&QuorumPacket {
+                kind: PacketType::Request.code(),
+                zxid: Zxid(-1),
+                data: Some(&data),
+                authinfo: Some([Id::new("ip", "a")].into()),
+            })
+        };
+        let mut bytes = request(OpCode::SetData, &[7; 100]);
+        assert_eq!(QuorumPacket::cut_long_request(&mut bytes, 116), None);
+        assert_eq!(QuorumPacket::cut_long_request(&mut bytes[..31], 115), None);
+        let dropped = QuorumPacket::cut_long_request(&mut bytes[..32], 115).unwrap();
+        bytes.drain(dropped);
+        assert_eq!(bytes, request(OpCode::Multi, &[]));
     }
 
     #[test]

@@ -37,8 +37,9 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
     }
     if *first == control::MARK {
         return match control::accept(shared, conn, rest) {
-            true => (bytes.len(), Flow::Wait),
-            false => (0, Flow::Read),
+            control::Taken::Connection => (bytes.len(), Flow::Wait),
+            control::Taken::Line => (bytes.len(), Flow::Read),
+            control::Taken::Nothing => (0, Flow::Read),
         };
     }
     let len = match usize::try_from(i32::from_be_bytes(*first)) {

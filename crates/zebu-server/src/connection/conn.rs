@@ -18,6 +18,7 @@ use crate::base::java_text::Host;
 use crate::connection::accepted::Secured;
 use crate::connection::limits::{LargeShare, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
 use crate::connection::outbox::{Flushed, Outbox};
+use crate::connection::sasl::ControlLogin;
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
 pub(crate) struct Conn {
@@ -30,6 +31,8 @@ pub(crate) struct Conn {
     pub(crate) opened: Millis,
     pub(crate) established_at: OnceLock<WallMillis>,
     ids: Mutex<Arc<[Id]>>,
+    /// The login that precedes a control request. It never applies to a session.
+    pub(crate) control_login: Mutex<Option<Box<ControlLogin>>>,
     session: OnceLock<Arc<SessionHandle>>,
     /// Whether the client asked to resume an existing session.
     pub(crate) is_renewal: AtomicBool,
@@ -115,6 +118,7 @@ impl Conn {
             opened,
             established_at: OnceLock::new(),
             ids: Mutex::new(ids.collect()),
+            control_login: Mutex::new(None),
             session: OnceLock::new(),
             is_renewal: AtomicBool::new(false),
             outbox: Outbox::new(socket, records.clone()),

@@ -1,11 +1,62 @@
-//! Reads the JAAS file, which contains the users who can authenticate with SASL.
+//! Reads the JAAS file, which contains the users who can authenticate with SASL, and follows the login of a
+//! caller without a session.
 
 use zebu_config::{Config, Sasl, jaas};
-use zebu_sasl::{NameRules, ServerLogin, Service};
+use zebu_sasl::{NameRules, SaslError, ServerExchange, ServerLogin, Service, Step};
 
 use crate::base::start_error::StartError;
 
 const LOG_TARGET: &str = "zebu_server::sasl";
+
+/// Maximum length of a token. Kerberos tickets with many groups have up to 48,000 bytes.
+const TOKEN_BYTES_MAX: usize = 64 << 10;
+/// Maximum number of pieces in all tokens of one login.
+const PIECES_MAX: u32 = 64;
+
+/// A login before a control request. Its tokens arrive in pieces.
+pub(crate) struct ControlLogin {
+    exchange: ServerExchange,
+    token: Vec<u8>,
+    pieces: u32,
+    user: Option<String>,
+}
+
+impl ControlLogin {
+    pub(crate) fn new(users: &ServerLogin) -> Self {
+        Self {
+            exchange: users.exchange(),
+            token: Vec::new(),
+            pieces: 0,
+            user: None,
+        }
+    }
+
+    /// Appends a piece to the caller's next token.
+    pub(crate) fn add(&mut self, piece: &[u8]) -> Result<(), SaslError> {
+        self.pieces += 1;
+        if self.pieces > PIECES_MAX || self.token.len() + piece.len() > TOKEN_BYTES_MAX {
+            return Err(SaslError::Invalid("the tokens are too long"));
+        }
+        self.token.extend_from_slice(piece);
+        Ok(())
+    }
+
+    /// Checks the token, which is complete, and returns the token for the caller.
+    pub(crate) fn step(&mut self) -> Result<Vec<u8>, SaslError> {
+        match self.exchange.step(&std::mem::take(&mut self.token))? {
+            Step::Challenge(token) => Ok(token),
+            Step::Done { reply, id } => {
+                self.user = Some(id);
+                Ok(reply.unwrap_or_default())
+            }
+        }
+    }
+
+    /// Returns the caller's name, once it is proved.
+    pub(crate) fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+}
 
 /// Returns the users who may authenticate as clients, or `None` if there is no JAAS file or it has no section for
 /// clients.

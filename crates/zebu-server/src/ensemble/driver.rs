@@ -71,8 +71,10 @@ impl Driver for EnsembleDriver {
 
     fn turn(&mut self) -> Result<(), Stopped> {
         let due = self.timers_deadline();
-        self.member.turn(&mut self.outside)?;
         let shared = self.outside.host.shared.clone();
+        let drain = &shared.clients.drain;
+        drain.consult(|wish| self.member.watch_drains(&mut self.outside, wish));
+        self.member.turn(&mut self.outside)?;
         let now = shared.clock.mono();
         // Now that the urgent work is done, send deferred transactions to observers. Deferring them delays no replies,
         // because it is done only for observers that have not forwarded a request recently.

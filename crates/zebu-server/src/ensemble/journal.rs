@@ -1,5 +1,7 @@
 //! Logs and counts ensemble member events such as elections. Nothing in this module affects the server's behavior.
 
+use std::sync::atomic::Ordering;
+
 use zebu_member::{Event, MemberRole};
 use zebu_node::HoldReport;
 use zebu_proto::{Epoch, Millis, Sid};
@@ -54,7 +56,10 @@ impl Journal {
                 tracing::info!(target: LOG_TARGET, %leader, by, "connecting to the leader");
             }
             Event::Role(role) => self.note_role(shared, *role),
-            Event::Serving(epoch) => log_service(shared, *epoch),
+            Event::Serving(epoch) => {
+                shared.ensemble.setbacks.clear();
+                log_service(shared, *epoch);
+            }
             Event::RoleOver { why } => log_end_of_role(shared, why),
             Event::Proposed(proposals) => {
                 stats.proposals.add(proposals.len() as u64);
@@ -88,7 +93,7 @@ impl Journal {
             } => {
                 tracing::warn!(target: LOG_TARGET, connections, unconfirmed_ms, "closed connections whose sessions could soon expire elsewhere: no leader with a quorum has confirmed them; check the network and the load of the servers");
             }
-            Event::HoldEnded(report) => log_hold(report),
+            Event::HoldEnded(report) => log_hold(shared, report),
             Event::UnexpectedAnswer => {
                 tracing::debug!(target: LOG_TARGET, "the leader sent a reply that matches no pending request");
             }
@@ -172,7 +177,7 @@ fn log_service(shared: &Shared, epoch: Epoch) {
     }
 }
 
-fn log_hold(report: &HoldReport) {
+fn log_hold(shared: &Shared, report: &HoldReport) {
     let HoldReport {
         kept,
         kept_for_reads,
@@ -180,6 +185,7 @@ fn log_hold(report: &HoldReport) {
         lost,
     } = report;
     let closed: usize = lost.values().sum();
+    shared.ensemble.clients_lost.fetch_add(closed as u64, Ordering::Relaxed);
     let reasons: Vec<String> = lost.iter().map(|(why, count)| format!("{count}: {why}")).collect();
     let why_closed = (closed > 0).then(|| reasons.join("; "));
     tracing::info!(target: LOG_TARGET, kept, closed, why_closed, repeated_writes, "client connections after the loss of the leader");
@@ -195,6 +201,8 @@ fn log_end_of_role(shared: &Shared, why: &'static str) {
         // Do not warn yet, because it is normal for a leader to be restarted or replaced. A warning follows if no
         // leader is found soon.
         tracing::info!(target: LOG_TARGET, why, "looking for a leader");
+    } else if !shared.ensemble.setbacks.may_warn(why, shared.clock.mono()) {
+        tracing::debug!(target: LOG_TARGET, why, "looking for a leader");
     } else {
         tracing::warn!(target: LOG_TARGET, why, "looking for a leader");
     }

@@ -16,14 +16,14 @@ use zebu_link::names::Names;
 use zebu_link::protection::Protection;
 use zebu_member::{Route, decode_leaders};
 use zebu_node::Arena;
-use zebu_proto::jute::Write as _;
+use zebu_proto::jute::{DecodeError, DecodeErrorKind, Write as _};
 use zebu_proto::quorum::{HostPort, LeaderMessage, QuorumPacket, SnapshotPart, SnapshotStream};
 use zebu_proto::snapshot::END_MARK;
 use zebu_proto::{Sid, Zxid};
 use zebu_store::SnapshotWriter;
 use zebu_tree::Loader;
 
-use super::quorum_port::{invalid, is_closed};
+use super::quorum_port::{consume, invalid, is_closed};
 use crate::base::activity::{self, Activity};
 use crate::base::clock;
 use crate::state::events::NodeEvent;
@@ -53,6 +53,8 @@ const LOOK_UP_AGAIN: Duration = Duration::from_millis(100);
 /// Minimum time between connection attempts when the leader hangs up without sending anything. With TLS or SASL, the
 /// leader may have rejected this server's credentials, so an immediate retry would fail too.
 const UNANSWERED_PAUSE: Duration = Duration::from_secs(1);
+/// Longest delay before another attempt to follow a leader.
+const SETBACK_DELAY_MAX: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 128 << 10;
 
 /// Returns the time limits for connecting to one of the servers in `routes`.
@@ -68,6 +70,15 @@ fn timeouts(config: &Config, routes: &[Route]) -> DialTimeouts {
         },
         None => TIMEOUTS,
     }
+}
+
+/// Returns the longest delay before another attempt to follow a leader. The leader may need this server for its quorum,
+/// and its other voters wait only for an eighth of `initLimit`.
+fn setback_delay_max(config: &Config) -> Duration {
+    let ticks = config.ensemble.init_limit_ticks.map_or(1, |ticks| ticks.get());
+    SETBACK_DELAY_MAX.min(Duration::from_millis(
+        u64::from(config.tick_time_ms) * u64::from(ticks) / 16,
+    ))
 }
 
 /// Returns whether a message is a PROPOSAL, COMMIT or INFORM. The variants for reconfiguration, COMMITANDACTIVATE and
@@ -125,6 +136,10 @@ impl LeaderConnection {
 
 impl Task {
     async fn run(self, routes: &[Route], delay: Duration, mut closed: watch::Receiver<()>) {
+        let setbacks = &self.shared.ensemble.setbacks;
+        // An observer's routes come in random order. The lowest id stands for all of them.
+        let leader = routes.iter().map(|route| route.sid).min().unwrap_or_default();
+        let delay = delay.max(setbacks.delay(leader, setback_delay_max(&self.shared.config)));
         tokio::select! {
             () = clock::pause(delay) => {}
             _ = closed.changed() => return,
@@ -151,17 +166,31 @@ impl Task {
                 return self.notify_node(PeerEvent::LeaderLost { connection });
             }
         };
+        setbacks.connected(leader);
         match self.serve(sid, dialled, &mut closed).await {
             Ok(()) => {}
             Err(error) if is_closed(&error) => {
                 tracing::info!(target: LOG_TARGET, %sid, "the leader has closed the connection")
             }
-            Err(error) => tracing::warn!(target: LOG_TARGET, %sid, %error, "the connection to the leader has failed"),
+            Err(error) => self.log_failure(sid, &error),
         }
         if !self.is_answered.get() {
             let _ = tokio::time::timeout_at(soonest, closed.changed()).await;
         }
         self.notify_node(PeerEvent::LeaderLost { connection });
+    }
+
+    fn log_failure(&self, sid: Sid, error: &io::Error) {
+        const TEXT: &str = "the connection to the leader has failed";
+        let kind = match error.kind() {
+            io::ErrorKind::InvalidData => "invalid data",
+            _ => "failed connection",
+        };
+        if self.shared.ensemble.setbacks.may_warn(kind, self.shared.clock.mono()) {
+            tracing::warn!(target: LOG_TARGET, %sid, %error, "{TEXT}");
+        } else {
+            tracing::debug!(target: LOG_TARGET, %sid, %error, "{TEXT}");
+        }
     }
 
     fn notify_node(&self, event: PeerEvent) {
@@ -210,9 +239,10 @@ impl Task {
                 let mut messages = Vec::new();
                 let mut tree_at = None;
                 let before = buffer.len();
-                while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(invalid)? {
+                let refusal = |error| too_long(&error, bytes_max).unwrap_or_else(|| invalid(error));
+                while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(refusal)? {
                     let message = decode_leaders(&packet, &mut arena).map_err(invalid)?;
-                    buffer.advance(used);
+                    consume(&mut buffer, used);
                     if let LeaderMessage::Snap { zxid } = &message {
                         tree_at = Some(*zxid);
                     }
@@ -300,7 +330,8 @@ impl Task {
         link: &Link,
     ) -> io::Result<()> {
         let settings = self.shared.replica.read().tree().settings().clone();
-        let mut stream = SnapshotStream::new(self.shared.packet_bytes_max());
+        let bytes_max = self.shared.packet_bytes_max();
+        let mut stream = SnapshotStream::new(bytes_max);
         let mut loader = Loader::new(settings);
         let mut writer = self.shared.storage.store.snapshot_writer(zxid).map_err(unstored)?;
         let mut received: u64 = 0;
@@ -310,7 +341,7 @@ impl Task {
                 let part = stream.decode(&buffer[at..]);
                 let Some((part, used)) = part.map_err(|error| {
                     let what = format!("cannot read the leader's tree after {received} bytes: {error}");
-                    io::Error::new(io::ErrorKind::InvalidData, what)
+                    too_long(&error, bytes_max).unwrap_or_else(|| io::Error::new(io::ErrorKind::InvalidData, what))
                 })?
                 else {
                     break None;
@@ -328,7 +359,7 @@ impl Task {
                 received += used as u64;
             };
             self.keep(&mut writer, &buffer[..at])?;
-            buffer.advance(at);
+            consume(buffer, at);
             if let Some(end_bytes) = end_bytes {
                 buffer.advance(end_bytes);
                 break;
@@ -363,6 +394,19 @@ impl Task {
         });
         Ok(())
     }
+}
+
+/// Explains an error that is caused by a transaction or a node of more than `bytes_max` bytes.
+fn too_long(error: &DecodeError, bytes_max: usize) -> Option<io::Error> {
+    let DecodeErrorKind::Length(len) = error.kind else {
+        return None;
+    };
+    let len = usize::try_from(len).ok().filter(|len| *len > bytes_max)?;
+    let what = format!(
+        "the leader sends a record of {len} bytes, and this server accepts {bytes_max}; give it the jute.maxbuffer of the other members (at least {}) and restart it",
+        len.div_ceil(4)
+    );
+    Some(io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
 /// Marks a failure to write the leader's tree, which an immediate retry would only repeat.
@@ -499,6 +543,20 @@ mod tests {
         assert_eq!(timeouts(&config, &leader).answer, Duration::from_secs(7));
         let masters = [route(1, &[]), route(2, &[])];
         assert_eq!(timeouts(&config, &masters).answer, TIMEOUTS.answer);
+    }
+
+    #[test]
+    fn record_above_the_limit_is_explained_by_the_setting() {
+        let explained = |len| {
+            let (kind, field, offset) = (DecodeErrorKind::Length(len), "data", 12);
+            too_long(&DecodeError { kind, field, offset }, 1000).map(|error| error.to_string())
+        };
+        let text = explained(4001).unwrap();
+        assert!(
+            text.contains("jute.maxbuffer") && text.contains("at least 1001"),
+            "{text}"
+        );
+        assert_eq!(explained(-2), None);
     }
 
     #[tokio::test]

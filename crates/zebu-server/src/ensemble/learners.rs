@@ -11,7 +11,7 @@ use zebu_proto::quorum::LeaderMessage;
 use zebu_zab::LearnerId;
 
 use crate::state::links::broadcast::{Broadcast, CHUNK_BYTES, Section};
-use crate::state::links::link::{Link, TreeSource};
+use crate::state::links::link::{JAVA_TXN_BYTES_MAX, Link, TreeSource};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::learners";
 
@@ -64,6 +64,9 @@ struct Broadcasts {
     proposals: Broadcast,
     /// INFORM packets.
     informs: Broadcast,
+    /// Length of the longest transaction so far. The bounds on the buffers come on top of it, or a learner could never
+    /// receive a transaction that is longer than they are.
+    txn_bytes_max: usize,
 }
 
 struct Learner {
@@ -128,7 +131,12 @@ impl Broadcasts {
         };
         self.stream(is_inform).append(message, zxid);
         let news = if is_inform { News::Informs } else { News::Other };
+        let txn_bytes = message.transaction().map_or(0, |(_, txn)| txn.len());
+        self.txn_bytes_max = self.txn_bytes_max.max(txn_bytes);
         for learner in learners {
+            if txn_bytes > JAVA_TXN_BYTES_MAX {
+                learner.link.note_long_txn(zxid, txn_bytes);
+            }
             learner.is_observer = is_inform;
             learner.news = learner.news.max(news);
             if let Some(before) = self.stream(is_inform).add_last_to(&mut learner.section) {
@@ -322,6 +330,7 @@ impl Learners {
     /// Disconnects the slowest learners, one at a time, until the buffered packets take up at most `bytes_max` bytes.
     /// Applies to observers if `is_observer` is true, and to followers otherwise.
     fn close_slowest(&mut self, is_observer: bool, bytes_max: usize) {
+        let bytes_max = bytes_max + self.broadcasts.txn_bytes_max;
         let broadcast = self.broadcasts.stream(is_observer);
         while broadcast.held() > bytes_max {
             let learners = self.links.values().filter(|learner| learner.is_observer == is_observer);
@@ -521,6 +530,15 @@ mod tests {
             assert!(received == *expected);
             assert!(QuorumPacket::decode(&received, 1000).unwrap().is_some());
         }
+    }
+
+    #[tokio::test]
+    async fn transaction_that_is_longer_than_the_bound_does_not_disconnect_a_learner() {
+        let (mut learners, _sockets) = learners(1).await;
+        let (zxid, txn) = (Zxid(1), Bytes::from(vec![0; OBSERVER_BYTES_MAX + 1]));
+        learners.send(LearnerId(0), &LeaderMessage::Inform { zxid, txn });
+        learners.flush(NOW, MemoryShares::UNLIMITED);
+        assert!(!learners.get(LearnerId(0)).unwrap().is_over());
     }
 
     #[tokio::test]

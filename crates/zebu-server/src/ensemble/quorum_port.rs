@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
@@ -19,8 +19,8 @@ use zebu_link::protection::{Protection, Unprotected};
 use zebu_link::transport::Transport;
 use zebu_member::{LearnerPort, ack_includes, decode_learners};
 use zebu_node::Arena;
-use zebu_proto::Sid;
 use zebu_proto::quorum::{HostPort, LearnerMessage, QuorumPacket};
+use zebu_proto::{Sid, Zxid};
 use zebu_tls::PeerCertificate;
 use zebu_zab::LearnerId;
 
@@ -47,6 +47,8 @@ const BIND_ATTEMPTS: u32 = 60;
 /// Timeout for resolving this server's host name when opening the port.
 const LOOK_UP: Duration = Duration::from_secs(12);
 const READ_BYTES: usize = 64 << 10;
+/// A read buffer is replaced once it has held a message of this length.
+const KEPT_BYTES_MAX: usize = 4 << 20;
 
 /// An open quorum port. Dropping this value closes the port, like [`QuorumPort::close`].
 pub(crate) struct QuorumPort {
@@ -100,6 +102,8 @@ struct Learner {
     link: Arc<Link>,
     /// The learner's certificate, if it presented one.
     certificate: Option<PeerCertificate>,
+    /// The zxid in the learner's last ACK.
+    acked: AtomicI64,
 }
 
 impl Drop for Learner {
@@ -295,6 +299,7 @@ impl Caller {
             caller: self,
             link,
             certificate,
+            acked: AtomicI64::new(0),
         };
         learner.serve(transport, &received, closed).await;
     }
@@ -363,6 +368,7 @@ impl Learner {
             faults.log("quorum", peer.ip(), CallerKind::judge(received))
                 && faults.remember(peer.ip(), "end", Instant::now())
         };
+        self.log_long_txn();
         match why {
             _ if !is_server => {
                 tracing::debug!(target: LOG_TARGET, %peer, ?why, "an unidentified connection to the quorum port has ended")
@@ -372,6 +378,46 @@ impl Learner {
             }
             _ => tracing::info!(target: LOG_TARGET, sid, %peer, "a learner has closed its connection"),
         }
+    }
+
+    /// Names the likely cause if a learner has left instead of acknowledging a long transaction. Java servers and earlier
+    /// releases do not say how long a transaction they accept, and do not name the setting in their own logs.
+    fn log_long_txn(&self) {
+        let (acked, peer) = (Zxid(self.acked.load(Ordering::Relaxed)), self.link.peer);
+        if let Some((zxid, bytes)) = self.link.long_txn().filter(|(zxid, _)| *zxid > acked)
+            && self.caller.listener.faults.remember(peer.ip(), "long", Instant::now())
+        {
+            tracing::warn!(target: LOG_TARGET, sid = self.link.sid(), %peer, %zxid, bytes, "a learner has left without acknowledging a long transaction; if it does not come back, raise its jute.maxbuffer to that of this server");
+        }
+    }
+
+    /// Drops the body of a forwarded request that is too long for this server, so that the request gets an error. To
+    /// close the connection instead would punish the learner's other clients, and could cost the quorum.
+    async fn cut_long_request(
+        &self,
+        socket: &mut (impl AsyncReadExt + Unpin),
+        buffer: &mut BytesMut,
+    ) -> io::Result<()> {
+        let (listener, peer) = (&self.caller.listener, self.link.peer);
+        let limit = listener.shared.packet_bytes_max();
+        let dropped = loop {
+            match QuorumPacket::cut_long_request(buffer, limit) {
+                Some(dropped) => break dropped,
+                None => read_more(socket, buffer).await?,
+            }
+        };
+        if listener.faults.remember(peer.ip(), "long request", Instant::now()) {
+            tracing::warn!(target: LOG_TARGET, sid = self.link.sid(), %peer, bytes = dropped.len(), limit, "refused a write that a learner has forwarded; give all members the same jute.maxbuffer");
+        }
+        let (mut rest, mut left) = (buffer.split_off(dropped.start), dropped.len());
+        while rest.len() < left {
+            left -= rest.len();
+            rest.clear();
+            read_more(socket, &mut rest).await?;
+            self.link.moved_if_synced();
+        }
+        buffer.extend_from_slice(&rest[left..]);
+        Ok(())
     }
 
     /// Checks that the learner's certificate matches the server id it sent.
@@ -400,12 +446,18 @@ impl Learner {
             let mut messages = Vec::new();
             let (mut packets, mut requests) = (0, 0);
             let before = buffer.len();
-            while let Some((packet, used)) =
-                QuorumPacket::decode_next(buffer, bytes_max, &mut last_ids).map_err(invalid)?
+            let is_identified = bytes_max > INTRODUCTION_BYTES_MAX;
+            let is_long = move |bytes: &[u8]| is_identified && QuorumPacket::request_bytes(bytes) > Some(bytes_max);
+            while !is_long(buffer)
+                && let Some((packet, used)) =
+                    QuorumPacket::decode_next(buffer, bytes_max, &mut last_ids).map_err(invalid)?
             {
                 let message = decode_learners(packet, &mut arena).map_err(invalid)?;
-                buffer.advance(used);
+                consume(buffer, used);
                 packets += 1;
+                if let LearnerMessage::Ack { zxid } = &message {
+                    self.acked.store(zxid.0, Ordering::Relaxed);
+                }
                 requests += u64::from(matches!(message, LearnerMessage::Request { .. }));
                 match (&message, messages.last_mut()) {
                     (LearnerMessage::Ack { zxid }, Some(LearnerMessage::Ack { zxid: before }))
@@ -437,6 +489,10 @@ impl Learner {
                     unhandled,
                 });
             }
+            if is_long(buffer) {
+                self.cut_long_request(socket, buffer).await?;
+                continue;
+            }
             if !buffer.is_empty() {
                 link.moved_if_synced();
             }
@@ -446,6 +502,22 @@ impl Learner {
                 return Ok(());
             }
         }
+    }
+}
+
+async fn read_more(socket: &mut (impl AsyncReadExt + Unpin), buffer: &mut BytesMut) -> io::Result<()> {
+    buffer.reserve(READ_BYTES);
+    match socket.read_buf(buffer).await? {
+        0 => Err(io::ErrorKind::UnexpectedEof.into()),
+        _ => Ok(()),
+    }
+}
+
+/// Removes a decoded message from a read buffer. Frees the memory that a very long message has taken.
+pub(super) fn consume(buffer: &mut BytesMut, used: usize) {
+    buffer.advance(used);
+    if used > KEPT_BYTES_MAX {
+        *buffer = BytesMut::from(&buffer[..]);
     }
 }
 
@@ -518,7 +590,7 @@ mod tests {
         let server = Server::start(Config::for_test(dir.path())).unwrap();
         let mut ping = Vec::new();
         LearnerMessage::<bytes::Bytes>::Ping {
-            zxid: zebu_proto::Zxid(1),
+            zxid: Zxid(1),
             sessions: Vec::new(),
         }
         .encode(&mut ping);
@@ -535,6 +607,7 @@ mod tests {
                 },
                 link: link.clone(),
                 certificate: None,
+                acked: AtomicI64::new(0),
             };
             let (port, closed) = watch::channel(());
             link.send(|out| out.resize(LAST_BYTES, 7));

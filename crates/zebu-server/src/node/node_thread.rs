@@ -1,8 +1,11 @@
 //! The node thread, which runs this server's `Node`. The `Node` is the component that manages sessions and turns write
 //! requests into transactions. The thread feeds it events from a queue.
 
+use std::io;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Weak};
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -12,14 +15,12 @@ use zebu_proto::{Millis, Zxid};
 use crate::base::activity::{self, Activity};
 use crate::node::host::ServerHost;
 use crate::state::events::{NodeEvent, RestoreRequest, ServerNode, Shortcut};
+use crate::state::pauses;
 use crate::state::shared::Shared;
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::node_thread";
 
-/// Minimum process pause that triggers a warning, in milliseconds.
-const PAUSE_MS: u64 = 1000;
-/// Minimum pause recorded in the statistics, in milliseconds. Shorter pauses happen all the time on a busy machine.
-const PAUSE_MS_MIN: u64 = 10;
 /// How long a stopping leader waits for accepted transactions to be committed, in milliseconds.
 const HANDOVER_MS_MAX: u64 = 1000;
 
@@ -75,12 +76,20 @@ pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
         asleep_until: Millis(0),
         has_failed: false,
     }));
+    let watcher = watch_pauses(shared).inspect_err(|error| {
+        tracing::warn!(target: LOG_TARGET, %error, "pauses of this process will not be logged: a thread cannot be started");
+    });
     let mut held = seat.lock();
     shared.queue.set_shortcut(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
     // Ignore a `Stopped` error. Its cause has already been recorded, and the server has already stopped acknowledging
     // requests.
     let _ = serve(shared, &mut held).and_then(|()| finish(shared, held.driver()));
     end(shared, held.driver.take().expect("the driver is taken only here").end());
+    if let Ok((running, thread)) = watcher {
+        drop(running);
+        // The thread has reported its own panic.
+        let _ = thread.join();
+    }
 }
 
 /// Stops logging and taking snapshots. This is the last thing that the node thread does.
@@ -116,21 +125,12 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     seat.driver().begin()?;
     while !handle_all(shared, seat.driver(), &mut events)? {
         let deadline = seat.driver().deadline();
-        let since = shared.clock.mono();
-        let wait = Duration::from_millis(deadline.since(since));
+        let wait = Duration::from_millis(deadline.since(shared.clock.mono()));
         seat.asleep_until = deadline;
-        let woken = MutexGuard::unlocked(seat, || {
-            shared.queue.take(&mut events, wait);
-            shared.clock.mono()
-        });
+        MutexGuard::unlocked(seat, || shared.queue.take(&mut events, wait));
         if seat.has_failed {
             return Err(Stopped);
         }
-        let late_ms = woken.since(deadline.max(since));
-        if late_ms >= PAUSE_MS_MIN {
-            shared.stats.node.pause_ms.add(late_ms, 1);
-        }
-        warn_after_pause(late_ms);
     }
     Ok(())
 }
@@ -161,6 +161,7 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
 fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEvent>) -> Result<bool, Stopped> {
     let started = Instant::now();
     let now = shared.clock.now_at(started);
+    shared.notice_pause(now.mono);
     driver.host().replies.set_time(started);
     driver.host().times.begin(now);
     let mut is_stopping = false;
@@ -228,21 +229,22 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     Ok(())
 }
 
-/// Warns if this thread woke up late, which indicates that the process was paused. A pause can also cause misleading
-/// warnings about unresponsive servers or slow disks, so this warning is logged first to explain them.
-fn warn_after_pause(late_ms: u64) {
-    if late_ms >= PAUSE_MS {
-        tracing::warn!(
-            target: LOG_TARGET,
-            late_ms,
-            "this process did not run: it was paused or starved of CPU, or the machine was suspended; its connections to servers and clients may have timed out"
-        );
-    }
+/// Starts the thread that notices pauses of the process. It ends when the sender is dropped.
+fn watch_pauses(shared: &Arc<Shared>) -> io::Result<(Sender<()>, JoinHandle<()>)> {
+    let (running, stopped) = channel();
+    let own = shared.clone();
+    let thread = guarded(shared, "zebu-pauses", move || {
+        own.pauses.begin(own.clock.mono());
+        while stopped.recv_timeout(pauses::INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            own.notice_pause(own.clock.mono());
+        }
+        own.pauses.end();
+    })?;
+    Ok((running, thread))
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc::channel;
     use std::thread;
 
     use super::*;

@@ -3,28 +3,94 @@
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use zebu_member::{DrainAnswer, DrainWish};
 use zebu_proto::Millis;
 
-/// The drain in progress, if any. A restart ends it.
+/// The drain in progress, if any, and the operators who want to begin one. A restart ends it.
 #[derive(Default)]
-pub(crate) struct Drain(Mutex<Option<Arc<Schedule>>>);
+pub(crate) struct Drain(Mutex<State>);
+
+#[derive(Default)]
+struct State {
+    schedule: Option<Arc<Schedule>>,
+    questions: Vec<Weak<Question>>,
+}
+
+/// An operator's wait for the ensemble's permission to drain this server. Dropping it withdraws the question.
+pub(crate) struct Question {
+    /// Takes effect if the permission is granted.
+    schedule: Schedule,
+    /// Whether the drain also begins if the leader cannot tell.
+    may_be_unchecked: bool,
+    answer: Mutex<Option<(DrainAnswer, Option<Weak<Schedule>>)>>,
+}
 
 impl Drain {
-    /// Begins a drain, or changes its pace. The result lives as long as this schedule is in force.
+    /// Begins a drain without asking, or changes its pace. The result lives as long as this schedule is in force.
     pub(crate) fn begin(&self, schedule: Schedule) -> Weak<Schedule> {
-        Arc::downgrade(self.0.lock().insert(Arc::new(schedule)))
+        self.0.lock().begin(schedule)
+    }
+
+    /// Asks for the permission to begin a drain. The node thread must be woken.
+    pub(crate) fn ask(&self, schedule: Schedule, may_be_unchecked: bool) -> Arc<Question> {
+        let question = Arc::new(Question {
+            schedule,
+            may_be_unchecked,
+            answer: Mutex::new(None),
+        });
+        self.0.lock().questions.push(Arc::downgrade(&question));
+        question
+    }
+
+    /// Withdraws a question, unless it has been answered. Returns the answer, and the schedule if the drain has begun.
+    pub(crate) fn end_question(&self, question: &Arc<Question>) -> Option<(DrainAnswer, Option<Weak<Schedule>>)> {
+        let mut state = self.0.lock();
+        state.questions.retain(|other| other.as_ptr() != Arc::as_ptr(question));
+        question.answer.lock().take()
+    }
+
+    /// Lets the ensemble member act on the operators' wish. A drain that it permits begins under the same lock, so the
+    /// member never finds the server serving after the leader has stopped counting on it.
+    pub(crate) fn consult(&self, member: impl FnOnce(DrainWish) -> Option<DrainAnswer>) {
+        let mut state = self.0.lock();
+        state.questions.retain(|question| question.strong_count() > 0);
+        let (is_draining, asks) = (state.schedule.is_some(), !state.questions.is_empty());
+        let Some(answer) = member(DrainWish { is_draining, asks }) else {
+            return;
+        };
+        for question in std::mem::take(&mut state.questions).iter().filter_map(Weak::upgrade) {
+            let begins = match answer {
+                DrainAnswer::Granted => true,
+                DrainAnswer::Unchecked => question.may_be_unchecked,
+                DrainAnswer::Refused => false,
+            };
+            *question.answer.lock() = Some((answer, begins.then(|| state.begin(question.schedule))));
+        }
     }
 
     pub(crate) fn undo(&self) {
-        *self.0.lock() = None;
+        self.0.lock().schedule = None;
     }
 
     pub(crate) fn is_on(&self) -> bool {
-        self.0.lock().is_some()
+        self.0.lock().schedule.is_some()
+    }
+}
+
+impl State {
+    fn begin(&mut self, schedule: Schedule) -> Weak<Schedule> {
+        Arc::downgrade(self.schedule.insert(Arc::new(schedule)))
+    }
+}
+
+impl Question {
+    pub(crate) fn is_answered(&self) -> bool {
+        self.answer.lock().is_some()
     }
 }
 
 /// Spreads the disconnections of `clients` evenly over a time.
+#[derive(Clone, Copy)]
 pub(crate) struct Schedule {
     pub(crate) begun: Millis,
     pub(crate) over_ms: u64,
@@ -43,6 +109,29 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn drain_begins_only_with_a_permission_that_is_still_awaited() {
+        let schedule = Schedule {
+            begun: Millis(0),
+            over_ms: 0,
+            clients: 0,
+        };
+        for (answer, may_be_unchecked, begins) in [
+            (DrainAnswer::Granted, false, true),
+            (DrainAnswer::Refused, true, false),
+            (DrainAnswer::Unchecked, false, false),
+            (DrainAnswer::Unchecked, true, true),
+        ] {
+            let drain = Drain::default();
+            assert!(drain.end_question(&drain.ask(schedule, true)).is_none());
+            drain.consult(|wish| wish.asks.then_some(DrainAnswer::Granted));
+            let question = drain.ask(schedule, may_be_unchecked);
+            drain.consult(|wish| (wish.asks && !wish.is_draining).then_some(answer));
+            let (given, schedule) = drain.end_question(&question).unwrap();
+            assert_eq!((given, schedule.is_some(), drain.is_on()), (answer, begins, begins));
+        }
+    }
 
     #[test]
     fn clients_leave_evenly() {

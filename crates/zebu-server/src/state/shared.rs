@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::ops::DerefMut;
+use std::ops::{DerefMut, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -33,8 +33,10 @@ use crate::state::drain::Drain;
 use crate::state::events::{NodeEvent, NodeQueue};
 use crate::state::heartbeat::Heartbeat;
 use crate::state::links::leader_stats::LeaderStats;
+use crate::state::links::setbacks::Setbacks;
 use crate::state::long_lists::LongLists;
 use crate::state::memory_limit::MemoryLimit;
+use crate::state::pauses::Pauses;
 use crate::state::snapshot_requests::SnapshotRequests;
 use crate::state::word_turns::WordTurns;
 use crate::telemetry::audit::AuditLog;
@@ -98,6 +100,7 @@ pub(crate) struct Shared {
     /// TLS keys and certificates for all ports. Used only for metrics.
     pub(crate) certificates: Mutex<Vec<Arc<TlsContext>>>,
     pub(crate) clock: Clock,
+    pub(crate) pauses: Pauses,
     pub(crate) replica: Applied,
     pub(crate) watches: Watches,
     pub(crate) queue: NodeQueue,
@@ -153,6 +156,9 @@ pub(crate) struct EnsembleState {
     pub(crate) names: Arc<Names>,
     /// Ids of the servers that are connected to the election port.
     pub(crate) reachable: Mutex<BTreeSet<Sid>>,
+    pub(crate) setbacks: Setbacks,
+    /// Number of connections with a session that this server has closed while it had no leader.
+    pub(crate) clients_lost: AtomicU64,
 }
 
 /// The data directory, and the progress of the log and of snapshots.
@@ -254,6 +260,7 @@ impl Shared {
             audit: AuditLog::new(&config.audit),
             certificates: Mutex::default(),
             clock,
+            pauses: Pauses::default(),
             replica: Applied::new(replica),
             watches: Watches(Mutex::new(WatchTable::new(hash_seed))),
             queue: NodeQueue::new(),
@@ -285,6 +292,8 @@ impl Shared {
                 membership: RwLock::new(membership),
                 names: Arc::new(Names::default().on_thread_start(|| activity::begin(Activity::LookUpName))),
                 reachable: Mutex::default(),
+                setbacks: Setbacks::default(),
+                clients_lost: AtomicU64::new(0),
             },
             storage: StorageState {
                 store,
@@ -360,11 +369,14 @@ impl Shared {
         self.clock.mono().since(since)
     }
 
-    /// Returns the maximum data size of a packet from another server. Source: `BinaryInputArchive`.
-    pub(crate) const fn packet_bytes_max(&self) -> usize {
-        // Packets can be larger than client frames, because a transaction can be larger than the request that caused
-        // it.
-        4 * self.clients.frame_bytes_max + (1 << 20)
+    /// Returns the maximum data size of a packet from another server: that of a record in the files.
+    pub(crate) fn packet_bytes_max(&self) -> usize {
+        self.storage.store.options().record_bytes_max
+    }
+
+    /// Logs and counts a pause of the process if one has just ended. Returns the last pause of a second or more.
+    pub(crate) fn notice_pause(&self, now: Millis) -> Option<Range<Millis>> {
+        self.pauses.notice(now, &self.stats.node.pause_ms)
     }
 
     /// Returns whether the server is stopping.

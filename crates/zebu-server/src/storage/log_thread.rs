@@ -171,7 +171,14 @@ fn flush(shared: &Shared, writer: &Mutex<Writer>, batch: &LogBatch) -> Option<Fl
                 .add(u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX), 1);
             log.txns.add(batch.len() as u64, 1);
             let threshold = u128::from(shared.config.storage.fsync_warning_threshold_ms);
-            if elapsed.as_millis() > threshold {
+            // A pause of the whole process is not the disk's fault.
+            let paused_ms = || {
+                let pause = shared.notice_pause(shared.clock.mono_at(ended));
+                pause.map_or(0, |pause| {
+                    pause.end.since(pause.start.max(shared.clock.mono_at(started)))
+                })
+            };
+            if elapsed.as_millis() > threshold && elapsed.as_millis() > threshold + u128::from(paused_ms()) {
                 log.slow_flushes.add(1);
                 let elapsed_ms = u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX);
                 tracing::warn!(

@@ -9,11 +9,22 @@
 //! {"error": "not authorized: ...", "status": 403}
 //! ```
 //!
+//! Only a login by SASL can come before the request, as lines of the same form. Each has a token in Base64, and is
+//! answered before the next is sent. A token that is too long for one line is sent in pieces with `"more": true`.
+//!
+//! ```text
+//! zebu{"command": "sasl", "token": "..."}
+//! {"token": "..."}
+//! ```
+//!
 //! Other servers take the first four bytes for the length of an oversized frame, and close the connection.
 
 use std::sync::Arc;
 
-use serde_json::Value;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+use zebu_config::Config;
 use zebu_http::StatusCode;
 use zebu_node::{Close, Connection as _, auth};
 use zebu_proto::Id;
@@ -24,31 +35,93 @@ use super::credentials;
 use super::json::Json;
 use super::maintenance::{self, Arguments, Maintenance, REQUEST_BYTES_MAX, Refusal, invalid};
 use crate::connection::conn::ConnHandle;
+use crate::connection::sasl::ControlLogin;
 use crate::ops::console::traffic;
 use crate::ops::words;
 use crate::state::gate;
 use crate::state::shared::Shared;
 
+const LOG_TARGET: &str = "zebu_server::admin::control";
+
 /// The first bytes of a control request.
 pub(crate) const MARK: [u8; 4] = *b"zebu";
 
-/// Takes over the connection if `bytes`, which follow the mark, are a whole request or too many. Returns whether it has.
-pub(crate) fn accept(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> bool {
-    let request = match bytes.iter().take(REQUEST_BYTES_MAX).position(|byte| *byte == b'\n') {
+/// What [`accept`] has taken.
+pub(crate) enum Taken {
+    /// The line is incomplete.
+    Nothing,
+    /// All bytes, which were a step of a login.
+    Line,
+    /// The connection, which is closed after the answer.
+    Connection,
+}
+
+/// Handles `bytes`, which follow the mark, if they are a whole line or too many.
+pub(crate) fn accept(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> Taken {
+    let end = bytes.iter().take(REQUEST_BYTES_MAX).position(|byte| *byte == b'\n');
+    let request = match end {
         Some(end) => Arguments::parse(&bytes[..end]),
-        None if bytes.len() < REQUEST_BYTES_MAX => return false,
+        None if bytes.len() < REQUEST_BYTES_MAX => return Taken::Nothing,
         None => Err(invalid(format!("the request is longer than {REQUEST_BYTES_MAX} bytes"))),
+    };
+    let request = match request {
+        Ok(line) if line.0.get("command").is_some_and(|command| command == "sasl") => {
+            let reply = match end == Some(bytes.len() - 1) {
+                true => log_in(shared, conn, line),
+                false => Err(invalid("a token must be answered before more is sent".to_owned())),
+            };
+            match reply {
+                Ok(token) => {
+                    let text = format!("{}\n", json!({"token": STANDARD.encode(token)}));
+                    conn.outbox.lock().rope.put(text.as_bytes());
+                    return Taken::Line;
+                }
+                Err(refusal) => Err(refusal),
+            }
+        }
+        request => request,
     };
     let (shared, conn) = (shared.clone(), conn.clone());
     tokio::spawn(async move {
         let answer = async { answer(&shared, &conn, request?).await }.await;
-        let failure =
-            |(status, error): Refusal| serde_json::json!({"error": error, "status": status.as_u16()}).to_string();
+        let failure = |(status, error): Refusal| json!({"error": error, "status": status.as_u16()}).to_string();
         let text = answer.unwrap_or_else(failure) + "\n";
         conn.outbox.lock().rope.put(text.as_bytes());
         conn.close(Close::AfterOutput);
     });
-    true
+    Taken::Connection
+}
+
+/// Handles one line of a login by SASL, and returns the token for the caller.
+fn log_in(shared: &Shared, conn: &ConnHandle, mut line: Arguments) -> Result<Vec<u8>, Refusal> {
+    let Some(users) = &shared.clients.sasl else {
+        return Err((StatusCode::NOT_FOUND, "this server has no users for SASL".to_owned()));
+    };
+    let piece = line.take("token", |value| STANDARD.decode(value.as_str()?).ok())?;
+    let has_more = line.take("more", Value::as_bool)?.unwrap_or(false);
+    let mut login = conn.control_login.lock();
+    let login = login.get_or_insert_with(|| Box::new(ControlLogin::new(users)));
+    let added = login.add(&piece.unwrap_or_default());
+    let reply = added.and_then(|()| match has_more {
+        true => Ok(Vec::new()),
+        false => login.step(),
+    });
+    reply.map_err(|error| {
+        shared.stats.requests.auth_failed.add(1);
+        tracing::warn!(target: LOG_TARGET, peer = %conn.peer, %error, "connection closed: SASL authentication failed");
+        (StatusCode::FORBIDDEN, "the login by SASL has failed".to_owned())
+    })
+}
+
+/// Returns the identities that the caller has proved by SASL. They are those of a client with the same login.
+fn sasl_ids(shared: &Shared, conn: &ConnHandle) -> Vec<Id> {
+    let login = conn.control_login.lock().take();
+    let Some(user) = login.as_ref().and_then(|login| login.user()) else {
+        return Vec::new();
+    };
+    let is_super = !user.is_empty() && shared.config.auth.super_users.iter().any(|name| name == user);
+    let as_super = is_super.then(|| Id::new(access::SUPER, ""));
+    [Id::new(access::SASL, user)].into_iter().chain(as_super).collect()
 }
 
 async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Arguments) -> Result<String, Refusal> {
@@ -61,7 +134,8 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
         login.as_deref().map(str::as_bytes),
         "",
     );
-    let ids = [&conn.ids()[..], &proved.unwrap_or_default()].concat();
+    let by_sasl = sasl_ids(shared, conn);
+    let ids = [&conn.ids()[..], &proved.unwrap_or_default(), &by_sasl].concat();
     let peer = conn.peer;
     let work = match command.as_str() {
         "state" => return describe(shared, move |shared| Ok(state(shared, &ids))).await,
@@ -79,6 +153,13 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
             })
             .await;
         }
+        "settings" if may_see_settings(shared, &ids) => return Ok(settings(&shared.config).to_string()),
+        "settings" => {
+            return Err((
+                StatusCode::FORBIDDEN,
+                "conf is not in 4lw.commands.whitelist".to_owned(),
+            ));
+        }
         "drain" => Maintenance::Drain,
         "move_leader" => Maintenance::MoveLeader,
         _ => return Err((StatusCode::NOT_FOUND, format!("unknown command {command:?}"))),
@@ -88,8 +169,11 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
             .clients
             .faults
             .refused(peer, &format!("not authorized for the command {command}"));
-        let status = login.map_or(StatusCode::UNAUTHORIZED, |_| StatusCode::FORBIDDEN);
-        let text = "not authorized: this needs the superuser (DigestAuthenticationProvider.superDigest), all permissions on / by name, or the permission for reconfig; a login by SASL does not count";
+        let status = match login.is_some() || !by_sasl.is_empty() {
+            true => StatusCode::FORBIDDEN,
+            false => StatusCode::UNAUTHORIZED,
+        };
+        let text = "not authorized: this needs the superuser (DigestAuthenticationProvider.superDigest, or superUser for SASL), all permissions on / by name, or the permission for reconfig";
         return Err((status, text.to_owned()));
     }
     Ok(Json::Object(work.begin(shared, arguments).await?).to_string())
@@ -110,14 +194,39 @@ async fn describe<T: ToString>(
 
 fn state(shared: &Shared, ids: &[Id]) -> Json {
     let mut fields = maintenance::state(shared);
-    if shared.config.four_letter_words.allows("conf") || may_maintain(shared, ids) {
+    if may_see_settings(shared, ids) {
         let list = shared.ensemble.membership.read().config.to_string();
         fields.push(("members".to_owned(), list.into()));
     }
     Json::Object(fields)
 }
 
-/// A client port that enforces a login does so here too, except for the superuser: a control request cannot use SASL.
+/// Returns the settings that all members should share and that `conf` leaves out, because its lines are those of Java.
+fn settings(config: &Config) -> Value {
+    let or_default = |ms: Option<u64>| ms.map_or_else(|| "the default".into(), Value::from);
+    json!({
+        "closeSessionTxn.enabled": config.storage.close_session_txn,
+        "digest.enabled": config.storage.digest,
+        "emulate353TTLNodes": config.znodes.emulate_353_ttl_nodes,
+        "enforceQuota": config.znodes.enforce_quota,
+        "extendedTypesEnabled": config.znodes.extended_types,
+        "holdClientsMs": or_default(config.hold_clients_ms),
+        "jute.maxbuffer": config.limits.jute_max_buffer_bytes,
+        "localSessionsEnabled": config.sessions.local,
+        "localSessionsUpgradingEnabled": config.sessions.local_upgrading,
+        "multi.create2Txns": config.storage.create2_txns_in_multi,
+        "multiAddress.enabled": config.ensemble.multi_address,
+        "reconfigEnabled": config.ensemble.reconfig_enabled,
+        "silenceLimitMs": or_default(config.silence_limit_ms),
+        "skipACL": if config.auth.skip_acl { "yes" } else { "no" },
+    })
+}
+
+fn may_see_settings(shared: &Shared, ids: &[Id]) -> bool {
+    shared.config.four_letter_words.allows("conf") || may_maintain(shared, ids)
+}
+
+/// A client port that enforces a login does so here too, except for the superuser.
 fn may_maintain(shared: &Shared, ids: &[Id]) -> bool {
     let is_admitted = ids.iter().any(|id| id.scheme == access::SUPER) || !gate::lacks_required_id(&shared.config, ids);
     is_admitted && (credentials::may_administer(shared, ids) || credentials::may_reconfigure(shared, ids))

@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use tokio::sync::oneshot;
 use zebu_http::StatusCode;
-use zebu_member::MoveRefusal;
+use zebu_member::{DrainAnswer, MoveRefusal};
 use zebu_node::Close;
 use zebu_proto::Sid;
 
@@ -27,6 +27,10 @@ const LOG_TARGET: &str = "zebu_server::admin::maintenance";
 const DRAIN_MS: u64 = 10_000;
 /// How often a drain closes connections.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a drain waits for the leader's permission. `zebu drain` waits three seconds for an answer.
+const PERMISSION_MS_MAX: u64 = 2000;
+/// How often it looks for the permission meanwhile.
+const PERMISSION_INTERVAL: Duration = Duration::from_millis(5);
 /// Maximum size of a request.
 pub(super) const REQUEST_BYTES_MAX: usize = 8 << 10;
 
@@ -43,7 +47,7 @@ pub(super) enum Maintenance {
 impl Maintenance {
     pub(super) async fn begin(self, shared: &Arc<Shared>, arguments: Arguments) -> Result<Fields, Refusal> {
         match self {
-            Self::Drain => drain(shared, arguments),
+            Self::Drain => drain(shared, arguments).await,
             Self::MoveLeader => move_leader(shared, arguments).await,
         }
     }
@@ -96,6 +100,11 @@ pub(super) fn state(shared: &Shared) -> Fields {
     peers.extend(leader);
     let id = |sid: Option<Sid>| sid.map_or(Json::Null, |sid| sid.0.into());
     let is_draining = shared.clients.drain.is_on();
+    // With `holdClientsMs=0`, the operator has asked for these connections to be closed.
+    let lost = match shared.config.hold_clients_ms {
+        Some(0) => 0,
+        _ => shared.ensemble.clients_lost.load(Ordering::Relaxed),
+    };
     fields([
         ("id", id(own)),
         ("mode", role.name().into()),
@@ -103,6 +112,7 @@ pub(super) fn state(shared: &Shared) -> Fields {
         ("peers", Json::List(peers.into_iter().map(Some).map(id).collect())),
         ("draining", is_draining.into()),
         ("clients", clients(shared).len().into()),
+        ("clients_lost", lost.into()),
     ])
 }
 
@@ -133,24 +143,65 @@ async fn move_leader(shared: &Shared, mut arguments: Arguments) -> Result<Fields
 }
 
 /// Begins a drain that takes `over_ms`, or ends it with `undo`.
-fn drain(shared: &Arc<Shared>, mut arguments: Arguments) -> Result<Fields, Refusal> {
-    let is_undo = arguments.take("undo", Value::as_bool)?.unwrap_or(false);
+///
+/// The leader is asked first, unless `force` is set. If the leader cannot tell, the drain begins and is reported as
+/// not `checked`; with `must_check` it is refused.
+async fn drain(shared: &Arc<Shared>, mut arguments: Arguments) -> Result<Fields, Refusal> {
+    let mut flag = |name| arguments.take(name, Value::as_bool).map(Option::unwrap_or_default);
+    let (is_undo, is_forced, must_check) = (flag("undo")?, flag("force")?, flag("must_check")?);
     let over_ms = arguments.take("over_ms", Value::as_u64)?.unwrap_or(DRAIN_MS);
     arguments.finish()?;
     if is_undo {
         shared.clients.drain.undo();
+        shared.queue.wake();
         tracing::info!(target: LOG_TARGET, "an operator has ended the drain; the server accepts clients");
-    } else {
-        let (begun, clients) = (shared.clock.mono(), clients(shared).len());
-        let schedule = shared.clients.drain.begin(Schedule {
-            begun,
-            over_ms,
-            clients,
-        });
-        tracing::info!(target: LOG_TARGET, clients, over_ms, "an operator drains the server; it accepts no clients until zebu drain --undo");
-        tokio::spawn(disconnect(shared.clone(), schedule));
+        return Ok(state(shared));
     }
-    Ok(state(shared))
+    let schedule = Schedule {
+        begun: shared.clock.mono(),
+        over_ms,
+        clients: clients(shared).len(),
+    };
+    // The work is a task of its own, so that a drain that has begun is carried out even if the caller hangs up.
+    let own = shared.clone();
+    let begun = tokio::spawn(async move {
+        let (is_checked, in_force) = match is_forced || !own.config.is_distributed() {
+            true => (false, own.clients.drain.begin(schedule)),
+            false => begin_with_permission(&own, schedule, !must_check).await?,
+        };
+        own.queue.wake();
+        tracing::info!(target: LOG_TARGET, clients = schedule.clients, over_ms, "an operator drains the server; it accepts no clients until zebu drain --undo");
+        tokio::spawn(disconnect(own, in_force));
+        Ok(is_checked)
+    });
+    let stopping = (StatusCode::INTERNAL_SERVER_ERROR, "the server is stopping".to_owned());
+    let is_checked = begun.await.unwrap_or(Err(stopping))?;
+    Ok([state(shared), fields([("checked", is_checked.into())])].concat())
+}
+
+/// Begins a drain if the leader agrees. Returns whether the leader has checked it, and the schedule in force.
+async fn begin_with_permission(
+    shared: &Shared,
+    schedule: Schedule,
+    may_be_unchecked: bool,
+) -> Result<(bool, Weak<Schedule>), Refusal> {
+    let question = shared.clients.drain.ask(schedule, may_be_unchecked);
+    shared.queue.wake();
+    let until = shared.clock.mono().plus(PERMISSION_MS_MAX);
+    while !question.is_answered() && shared.clock.mono() < until {
+        tokio::time::sleep(PERMISSION_INTERVAL).await;
+    }
+    let why = match shared.clients.drain.end_question(&question) {
+        Some((answer, Some(schedule))) => return Ok((answer == DrainAnswer::Granted, schedule)),
+        Some((DrainAnswer::Unchecked, None)) => {
+            "the leader does not know which servers are draining, because members run Java ZooKeeper or an earlier zebu; name the client ports of the other members with --others"
+        }
+        Some((DrainAnswer::Refused | DrainAnswer::Granted, None)) => {
+            "this would cost the quorum: too many other voters are draining or down; bring them into service first"
+        }
+        None => "no leader has confirmed that the others are a quorum without this server; see zebu status",
+    };
+    Err((StatusCode::CONFLICT, format!("{why}, or use --force")))
 }
 
 /// Closes connections while the schedule is in force. This outlasts the last client, because a handshake may have passed

@@ -15,7 +15,7 @@ use zebu_link::transport::Transport;
 use zebu_node::MemoryShares;
 use zebu_proto::jute::Write as _;
 use zebu_proto::quorum::SNAPSHOT_SIGNATURE;
-use zebu_proto::{Sid, WallMillis};
+use zebu_proto::{Sid, WallMillis, Zxid};
 use zebu_store::{LogPart, LogPartReader, StoreError};
 use zebu_tree::snapshot::Capture;
 use zebu_zab::LogRead;
@@ -32,6 +32,8 @@ use crate::telemetry::stats::LearnerQueue;
 /// Packets that are broadcast to several connections count toward this limit, but are never rejected. The limit is
 /// enforced only when queuing a packet for a single connection.
 const UNSENT_BYTES_MAX: usize = 320 << 20;
+/// The longest transaction that a Java server reads by default: `jute.maxbuffer` and the same again as its margin.
+pub(crate) const JAVA_TXN_BYTES_MAX: usize = 2 * 0xf_ffff;
 /// Maximum number of unhandled bytes received from one server. At this limit, reading from the connection pauses.
 const UNHANDLED_BYTES_MAX: usize = 16 << 20;
 /// The tree is sent to a learner in pieces of this many bytes. Encoding one piece holds the tree lock for a few hundred
@@ -76,6 +78,8 @@ pub(crate) struct Link {
     /// Number of packets received, and how many of them were forwarded client requests.
     received: AtomicU64,
     requests: AtomicU64,
+    /// The last transaction on this link that was too long for a Java server with default settings, and its length.
+    long_txn: Mutex<Option<(Zxid, usize)>>,
 }
 
 #[derive(Default)]
@@ -85,6 +89,8 @@ struct Queue {
     pieces: VecDeque<Piece>,
     /// Total size of all queued packets (in `front` and `pieces`), in bytes. Tree snapshots are not counted.
     bytes: usize,
+    /// Length of the longest packet so far, not counting shared packets of ordinary length.
+    longest: usize,
     packets: Outgoing,
     is_over: bool,
     /// Whether the node thread is about to queue more packets. While this flag is set, `Link::drained` keeps waiting
@@ -266,6 +272,7 @@ impl Link {
             has_moved: AtomicBool::new(false),
             received: AtomicU64::new(0),
             requests: AtomicU64::new(0),
+            long_txn: Mutex::new(None),
         }))
     }
 
@@ -306,7 +313,21 @@ impl Link {
         packets.extend(packet);
         queue.packets.queued(packet);
         queue.bytes += more;
-        queue.bytes <= UNSENT_BYTES_MAX
+        // One packet may be longer than the limit.
+        queue.longest = queue.longest.max(more);
+        queue.bytes <= UNSENT_BYTES_MAX + queue.longest
+    }
+
+    /// Records that a transaction of more than [`JAVA_TXN_BYTES_MAX`] bytes is sent.
+    pub(crate) fn note_long_txn(&self, zxid: Zxid, bytes: usize) {
+        *self.long_txn.lock() = Some((zxid, bytes));
+        let mut queue = self.queue.lock();
+        queue.longest = queue.longest.max(bytes);
+    }
+
+    /// Returns the last transaction that was passed to [`Link::note_long_txn`].
+    pub(crate) fn long_txn(&self) -> Option<(Zxid, usize)> {
+        *self.long_txn.lock()
     }
 
     /// Queues packets that are shared with other links.

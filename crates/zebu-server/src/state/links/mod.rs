@@ -11,3 +11,4 @@ pub(crate) mod events;
 pub(crate) mod leader_stats;
 pub(crate) mod link;
 pub(crate) mod packets;
+pub(crate) mod setbacks;

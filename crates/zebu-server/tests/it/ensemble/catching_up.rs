@@ -82,6 +82,68 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     assert_eq!(exists(&mut survivor, "/n0"), code::OK);
 }
 
+/// Starts three voters and an observer. The members in `generous` have this `jute.maxbuffer`, and server 3 leads.
+fn with_unequal_limits(generous: &'static [i64], bytes: u32) -> Members {
+    let mut members = Members::with_observers(3, 1, move |config| {
+        config.ensemble.commit_log_count = 5;
+        if generous.contains(&config.server_id.unwrap().0) {
+            config.limits.jute_max_buffer_bytes = bytes;
+        }
+    });
+    members.run(3);
+    members.run(2);
+    assert_eq!(members.leader(), 3);
+    members.start_all();
+    members.until_mode(1, "follower");
+    members.until_mode(4, "observer");
+    members
+}
+
+#[test]
+fn long_node_reaches_members_with_a_lower_limit_in_every_way() {
+    let mut members = with_unequal_limits(&[3], 8_000_000);
+    let mut client = members.client(3, 30_000);
+    client.create("/proposed", &vec![7; 7_000_000]);
+    for number in [1, 2, 4] {
+        wait_for(&members, number, "/proposed");
+    }
+    members.stop(1);
+    client.create("/missed", &vec![7; 7_000_000]);
+    members.run(1);
+    wait_for(&members, 1, "/missed");
+    let snapshots = |members: &Members| members.value(3, "snap_count").unwrap().parse::<u32>().unwrap();
+    let before = snapshots(&members);
+    members.stop(1);
+    members.wipe(1);
+    (0..10).for_each(|number| client.create(&format!("/n{number}"), b""));
+    members.run(1);
+    wait_for(&members, 1, "/missed");
+    assert!(snapshots(&members) > before);
+}
+
+#[test]
+fn write_that_a_voter_could_not_store_is_refused_without_an_election() {
+    const BAD_ARGUMENTS: i32 = -8;
+    const MARSHALLING_ERROR: i32 = -5;
+    let write = Op::create("/long", vec![7; 65 << 20]);
+    for (generous, error) in [(&[3], BAD_ARGUMENTS), (&[2], MARSHALLING_ERROR)] {
+        let members = with_unequal_limits(generous, 80 << 20);
+        let mut client = members.client(usize::try_from(generous[0]).unwrap(), 60_000);
+        let epoch = client.ask(&Op::create("/before", "")).zxid >> 32;
+        assert_eq!(client.ask(&write).err, error);
+        let after = client.ask(&Op::create("/after", ""));
+        assert_eq!((after.err, after.zxid >> 32), (code::OK, epoch));
+    }
+}
+
+#[test]
+fn long_forwarded_write_gets_an_error_from_a_leader_with_a_lower_limit() {
+    let members = with_unequal_limits(&[2], 8_000_000);
+    let mut client = members.client(2, 30_000);
+    assert_eq!(client.ask(&Op::create("/long", vec![7; 7_000_000])).err, -8);
+    client.create("/after", b"");
+}
+
 #[test]
 fn an_observer_serves_committed_data_and_accepts_writes() {
     let mut members = Members::with_observers(3, 1, |_| {});

@@ -7,6 +7,10 @@
 //! The messages are pings with a zxid that no transaction has, as in `room.rs`, and go only to learners that have offered
 //! to take part. If those are no quorum, an election follows. Safety does not depend on the name: the successor compares
 //! epochs and histories like any winner.
+//!
+//! `drains` has the other planned change: a voter that gives up its clients because it is about to be stopped.
+
+mod drains;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -18,6 +22,9 @@ use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId, Peer};
 
+pub(crate) use self::drains::ASKS_TO_DRAIN;
+use self::drains::Drains;
+pub use self::drains::{DrainAnswer, DrainWish};
 use crate::fault::Fault;
 use crate::member::Member;
 use crate::outside::Outside;
@@ -90,6 +97,7 @@ pub(crate) struct Handover {
     /// The learners that take part.
     learners: BTreeMap<LearnerId, (Sid, Pause)>,
     step: Step,
+    drains: Drains,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +137,9 @@ impl Handover {
 
     /// Notes what a learner's message says about handovers. Returns whether the message has no other purpose.
     pub(crate) fn take_message(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
+        if self.drains.take_message(id, message) {
+            return true;
+        }
         match message {
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
                 if info.protocol_version & TAKES_PART != 0 =>
@@ -150,6 +161,7 @@ impl Handover {
     /// Forgets a learner whose connection has ended.
     pub(crate) fn forget(&mut self, id: LearnerId) {
         self.learners.remove(&id);
+        self.drains.forget(id);
     }
 
     fn pause_of(&self, sid: Sid) -> Option<Pause> {
@@ -182,7 +194,10 @@ impl<O: Outside> Member<O> {
         let able = || followers.iter().copied().filter(|sid| self.may_succeed(*sid));
         // Among equal histories, the highest id wins an election.
         let winner = able().max();
-        let best = able().rfind(|sid| self.may_name(*sid, takes_part)).or(winner);
+        let nameable = able().filter(|sid| self.may_name(*sid, takes_part));
+        let best = nameable
+            .max_by_key(|sid| !self.handover.drains.may_drain(*sid))
+            .or(winner);
         let sid = wanted.or(best).ok_or(MoveRefusal::NoSuccessor)?;
         let to = match sid {
             _ if sid == self.config.sid => return Ok(sid),
@@ -256,6 +271,9 @@ impl<O: Outside> Member<O> {
 
     /// Handles a ping of the leader if it belongs to a handover, and returns whether it does.
     pub(crate) fn take_handover_ping(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
+        if self.handover.drains.take_ping(zxid) {
+            return Ok(true);
+        }
         if zxid != PAUSE && !NAMES.contains(&zxid.0) || self.node.role() != NodeRole::Learning {
             return Ok(false);
         }
@@ -281,7 +299,7 @@ impl<O: Outside> Member<O> {
         let heirs = self.peer.heirs().iter().copied();
         let successor = heirs
             .filter(|sid| to != Successor::Elected && self.may_succeed(*sid) && self.may_name(*sid, has_paused))
-            .max_by_key(|sid| (to == Successor::Preferred(*sid), *sid));
+            .max_by_key(|sid| (to == Successor::Preferred(*sid), !handover.drains.may_drain(*sid), *sid));
         if let Some(sid) = successor {
             handover.announce(out, Zxid(NAMES.start + sid.0));
             self.follow_up(out, |peer, _, effects| peer.turn_to(sid, effects));
