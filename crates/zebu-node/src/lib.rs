@@ -51,7 +51,7 @@ pub use output::{Chunk, Mark, Rope};
 pub use punctuality::Punctuality;
 pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed};
 pub use room::{DiskState, MemoryShares, MemoryUse, Room, Shortage, SinceSnapshot, Volume};
-pub use session::{Expired, SessionHandle, SessionTracker, bucket_end};
+pub use session::{Expired, REPORT_GAP_MS_MAX, SessionHandle, SessionTracker, bucket_end};
 pub use standalone::Standalone;
 pub use watch::{Fired, Swept, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};
 pub use zebu_tree::{Divergence, Listing};

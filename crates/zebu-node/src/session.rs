@@ -2,13 +2,15 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::ops::Bound;
 use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use zebu_proto::{Millis, SessionId};
 
 use crate::node::LearnerKey;
+
+/// After a longer gap in a learner's reports, all its active sessions get grace. Short sessions get it earlier.
+pub const REPORT_GAP_MS_MAX: u64 = 1000;
 
 /// A session's timeout, last activity and closing flag. Shared between the `Node` and the code that reads from the
 /// session's connection.
@@ -72,10 +74,15 @@ impl SessionHandle {
         self.is_local.store(is_local, Ordering::Relaxed);
     }
 
-    /// Returns whether a client that was active at `active_at` may still be working at `now`. Clients send something in each
-    /// third of their timeout. The second third is for delays.
-    pub(crate) fn is_recent(&self, active_at: Millis, now: Millis) -> bool {
-        now.since(active_at) < self.timeout_ms() * 2 / 3
+    /// Returns whether this session, last active at `active_at`, gets the benefit of the doubt when nothing is known of it
+    /// from `gap_start` to `now`.
+    ///
+    /// Clients send something in each third of their timeout, so one that was silent for two thirds had already stopped. A
+    /// short gap endangers no session, and must not delay the expiry of dead ones.
+    pub(crate) fn is_in_doubt(&self, active_at: Millis, gap_start: Millis, now: Millis) -> bool {
+        let timeout_ms = self.timeout_ms();
+        gap_start.since(active_at) < timeout_ms * 2 / 3
+            && now.since(gap_start) > (timeout_ms / 4).min(REPORT_GAP_MS_MAX)
     }
 
     /// Returns the time at which the session will expire if the client stays idle. Expiry is checked at tick
@@ -192,22 +199,19 @@ impl SessionTracker {
         }
     }
 
-    /// Counts the timeouts of the sessions that were active on `learner` at its `last_report` from `restart`. Returns these
-    /// sessions with their timeouts.
-    pub(crate) fn extend_unreported(
+    /// Returns the sessions that are in doubt because `learner` has not reported since `last_report`.
+    pub(crate) fn unreported(
         &self,
         learner: LearnerKey,
         last_report: Millis,
-        restart: Millis,
-    ) -> Vec<(SessionId, u64)> {
-        let mut extended = Vec::new();
-        for Tracked { handle, report, .. } in self.sessions.values() {
-            if report.is_some_and(|(reporter, at)| reporter == learner && handle.is_recent(at, last_report)) {
-                handle.touch(restart);
-                extended.push((handle.id(), handle.timeout_ms()));
-            }
-        }
-        extended
+        now: Millis,
+    ) -> impl Iterator<Item = &SessionHandle> {
+        self.sessions
+            .values()
+            .filter_map(move |Tracked { handle, report, .. }| {
+                let (reporter, at) = (*report)?;
+                (reporter == learner && handle.is_in_doubt(at, last_report, now)).then_some(&**handle)
+            })
     }
 
     /// Marks a session as closing. From then on, it accepts no requests, and client activity does not extend it.

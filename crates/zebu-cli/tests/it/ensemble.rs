@@ -145,6 +145,28 @@ fn leadership_moves_to_the_named_server_and_connections_stay() {
 }
 
 #[test]
+fn writes_that_die_with_the_leader_are_repeated_and_the_log_counts_the_connections() {
+    let mut servers = Servers::start("");
+    let leader = servers.ensemble.wait_for_leader(PATIENCE).unwrap();
+    let [follower, other] = [1, 2].map(|step| (leader + step) % 3);
+    let mut client = Session::new(servers.at(follower + 1), 40_000);
+    let left = Session::new(servers.at(follower + 1), 40_000);
+    let _moved = left.resume(servers.at(other + 1)).unwrap();
+    client.create("/counter", b"");
+    servers.ensemble.member(leader).pause().unwrap();
+    let xids = client.send_together(&[0, 1, 2].map(|version| Op::set("/counter", b"", version)));
+    servers.ensemble.member(leader).kill().unwrap();
+    for xid in xids {
+        assert_eq!(client.reply().map(|reply| (reply.xid, reply.err)), Some((xid, 0)));
+    }
+    let log = servers.ensemble.member(follower).log();
+    zebu_testkit::wait::until("the log names the outcome", || {
+        let log = fs::read_to_string(&log).unwrap();
+        log.contains("kept=1 closed=1") && log.contains("1: session may have moved")
+    });
+}
+
+#[test]
 fn leader_that_serves_no_clients_can_be_moved() {
     let servers = Servers::start("leaderServes=no");
     for sid in [1, 2] {

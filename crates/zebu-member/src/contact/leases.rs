@@ -1,6 +1,6 @@
 //! Renews the leases of sessions, and closes the connections whose leases have ended.
 
-use zebu_node::{Confirmation, Host as _, LearnerKey};
+use zebu_node::{Confirmation, Host as _, LearnerKey, REPORT_GAP_MS_MAX};
 use zebu_proto::Millis;
 use zebu_zab::LearnerId;
 
@@ -12,7 +12,7 @@ use crate::outside::{Event, MemberRole, Outside};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastReport {
     at: Millis,
-    /// Whether the next report is overdue, and the sessions have got their grace.
+    /// Whether the next report is overdue, and all the sessions have got their grace.
     has_stopped: bool,
 }
 
@@ -134,8 +134,9 @@ impl<O: Outside> Member<O> {
         };
         let times = contact.times;
         for (key, last) in &mut contact.last_reports {
-            if now.since(last.at) > times.pause_ms() && !core::mem::replace(&mut last.has_stopped, true) {
-                let extended = self.node.give_grace(*key, last.at, last.at);
+            if now.since(last.at) > times.pause_ms() && !last.has_stopped {
+                last.has_stopped = now.since(last.at) > REPORT_GAP_MS_MAX;
+                let extended = self.node.give_grace(*key, last.at, last.at, now);
                 if let Duty::Learning(learning) = &mut self.duty {
                     let touch = |(session, ms)| (session, i32::try_from(ms).unwrap_or(i32::MAX));
                     learning.active_on_observers.extend(extended.into_iter().map(touch));
@@ -154,7 +155,7 @@ impl<O: Outside> Member<O> {
         let times = contact.times;
         for (key, last) in &contact.last_reports {
             if (times.pause_ms()..2 * times.sync_ms).contains(&now.since(last.at)) {
-                self.node.give_grace(*key, last.at, now);
+                self.node.give_grace(*key, last.at, now, now);
             }
         }
     }

@@ -234,6 +234,7 @@ impl<C: Connection> Node<C> {
         let clients = &mut self.common.clients;
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
         clients.sessions.renew(session, timeout_ms, now.mono)?;
+        clients.sessions.reported(session, learner, now.mono);
         clients.close(session, outputs);
         Some(deciding.move_session(&mut self.common, session, Owner::Learner(learner), now))
     }

@@ -430,7 +430,7 @@ impl<C: Connection> Node<C> {
         let known = report.into_iter().flat_map(move |(since, departed)| {
             let connected = clients.all().filter_map(move |client| {
                 let handle = clients.sessions.handle(client.conn.session())?;
-                let may_be_unread = now.since(since) > pause_ms && handle.is_recent(handle.touched(), since);
+                let may_be_unread = now.since(since) > pause_ms && handle.is_in_doubt(handle.touched(), since, now);
                 let is_active = handle.touched() >= since || may_be_unread || !client.queue.is_empty();
                 is_active.then(|| (handle.id(), handle.timeout_ms()))
             });

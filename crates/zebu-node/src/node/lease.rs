@@ -53,8 +53,20 @@ impl<C: Connection> Node<C> {
 
     /// Gives grace to the sessions of a learner whose reports have stopped: nobody can know whether their clients are
     /// silent. Their timeouts start again at `restart`, plus the time to reconnect. Returns the sessions with their timeouts.
-    pub fn give_grace(&self, learner: LearnerKey, last_report: Millis, restart: Millis) -> Vec<(SessionId, u64)> {
-        let sessions = &self.common.clients.sessions;
-        sessions.extend_unreported(learner, last_report, restart.plus(RECONNECT_MS))
+    pub fn give_grace(
+        &self,
+        learner: LearnerKey,
+        last_report: Millis,
+        restart: Millis,
+        now: Millis,
+    ) -> Vec<(SessionId, u64)> {
+        let extend = |session: &SessionHandle| {
+            session.touch(restart.plus(RECONNECT_MS));
+            (session.id(), session.timeout_ms())
+        };
+        self.sessions()
+            .unreported(learner, last_report, now)
+            .map(extend)
+            .collect()
     }
 }

@@ -173,6 +173,7 @@ impl Deciding {
                 } else {
                     self.create_session(common, session, timeout_ms, None, now);
                 }
+                common.clients.sessions.reported(session, learner, now.mono);
                 return Ok(());
             }
             // Accept closeSession from any learner, not just the session's recorded owner, because the client may have
