@@ -89,6 +89,8 @@ pub struct Config {
     /// How long a zebu leader may be silent before it is replaced, in milliseconds (`silenceLimitMs`). `None` for the
     /// default, which depends on `syncLimit`; 0 leaves it to `syncLimit`.
     pub silence_limit_ms: Option<u64>,
+    /// Names data that a member puts aside when it starts, in order to take that of the others (`setAsideData`).
+    pub set_aside_data: Option<String>,
     /// Ensemble members and the settings for connections between them. A standalone server has no members.
     pub ensemble: Ensemble,
     /// Settings for the admin server, which offers administration and monitoring over HTTP.
@@ -170,6 +172,7 @@ impl Config {
             memory_limit_bytes: None,
             hold_clients_ms: None,
             silence_limit_ms: None,
+            set_aside_data: None,
             ensemble: Ensemble::default(),
             admin: Admin {
                 enabled: false,

@@ -352,6 +352,13 @@ impl Protection {
         Ok(())
     }
 
+    /// Returns whether [`Protection::connect`] refuses a server whose certificate does not name it.
+    #[must_use]
+    pub fn verifies_hosts(&self) -> bool {
+        let tls = self.tls.as_ref().filter(|tls| tls.dials);
+        tls.is_some_and(|tls| tls.context.host_names().of_servers == Mismatch::Refused)
+    }
+
     /// Performs the TLS handshake on an outgoing connection. Does nothing unless TLS is enabled for outgoing
     /// connections. The certificate must name the host of `place`, or `address`.
     ///

@@ -4,8 +4,9 @@
 //! but the others could neither call it back nor follow it. The next pod of a rolling upgrade has the same problem
 //! after its own restart, so sightings are kept in a file.
 //!
-//! A sighting proves nothing. Its address is tried after those from DNS, and the server there must pass the checks of
-//! TLS and SASL for the configured host name: see [`crate::dial::connect_or`].
+//! Addresses are given to other machines, so a sighting is used only while it is *shown*: from the member's own call, or
+//! a check by the election port, until the connection to the member ends. Its address is tried after those from DNS, and
+//! the server there must pass the checks of TLS and SASL for the configured host name: see [`crate::dial::connect_or`].
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,7 +14,7 @@ use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Instant, SystemTime};
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -44,6 +45,8 @@ struct Sighting {
     at_s: u64,
     /// Whether the address belongs to a proxy that leads back to this server.
     is_mirror: bool,
+    /// When the member was shown to have the address. `None` if another server may have it by now.
+    shown_at: Option<Instant>,
 }
 
 impl Sighting {
@@ -78,6 +81,7 @@ impl Sightings {
                     address,
                     at_s,
                     is_mirror,
+                    shown_at: Some(Instant::now()),
                 },
             );
         });
@@ -86,11 +90,38 @@ impl Sightings {
 
     /// Forgets the sighting of `host` unless it has the `address` at which the host was just reached.
     pub fn reached(self: &Arc<Self>, host: &str, address: IpAddr) {
-        let is_outdated = self.seen.send_if_modified(|seen| {
-            seen.get(host)
-                .is_some_and(|old| old.address != address && !old.is_mirror)
-                && seen.remove(host).is_some()
+        self.remove_if(host, |old| old.address != address && !old.is_mirror);
+    }
+
+    /// Forgets that `host` was seen at `address`, which belongs to another server now.
+    pub fn forget(self: &Arc<Self>, host: &str, address: IpAddr) {
+        self.remove_if(host, |old| old.address == address);
+    }
+
+    /// Records that `host` was shown to have the remembered `address` still.
+    pub fn confirm(&self, host: &str, address: IpAddr) {
+        self.seen.send_modify(|seen| {
+            if let Some(sighting) = seen.get_mut(host).filter(|sighting| sighting.address == address) {
+                sighting.shown_at = Some(Instant::now());
+            }
         });
+    }
+
+    /// Records that a connection or an attempt that began at `since` has failed. What was shown before is in doubt.
+    pub fn doubt(&self, places: &[HostPort], since: Instant) {
+        self.seen.send_modify(|seen| {
+            for place in places {
+                if let Some(sighting) = seen.get_mut(&place.host) {
+                    sighting.shown_at.take_if(|at| *at <= since);
+                }
+            }
+        });
+    }
+
+    fn remove_if(self: &Arc<Self>, host: &str, is_outdated: impl Fn(&Sighting) -> bool) {
+        let is_outdated = self
+            .seen
+            .send_if_modified(|seen| seen.get(host).is_some_and(&is_outdated) && seen.remove(host).is_some());
         if is_outdated {
             self.save();
         }
@@ -119,11 +150,22 @@ impl Sightings {
         });
     }
 
-    /// Returns those of `places` whose hosts were seen recently, with their addresses.
+    /// Returns those of `places` whose hosts were seen recently and are shown to be there still, with their addresses.
     pub fn of(&self, places: &[HostPort]) -> Vec<(HostPort, SocketAddr)> {
+        self.select(places, |sighting| sighting.shown_at.is_some())
+    }
+
+    /// Like [`Sightings::of`], for the addresses that are only remembered.
+    pub fn doubted(&self, places: &[HostPort]) -> Vec<(HostPort, SocketAddr)> {
+        self.select(places, |sighting| sighting.shown_at.is_none())
+    }
+
+    fn select(&self, places: &[HostPort], is_wanted: fn(&Sighting) -> bool) -> Vec<(HostPort, SocketAddr)> {
         let seen = self.seen.borrow();
         let found = places.iter().filter_map(|place| {
-            let sighting = seen.get(&place.host).filter(|sighting| sighting.is_usable())?;
+            let sighting = seen
+                .get(&place.host)
+                .filter(|seen| seen.is_usable() && is_wanted(seen))?;
             Some((place.clone(), (sighting.address, place.port).into()))
         });
         found.collect()
@@ -155,6 +197,7 @@ fn parse(line: &str) -> Option<(String, Sighting)> {
         address: words.next()?.parse().ok()?,
         at_s: words.next()?.parse().ok()?,
         is_mirror: false,
+        shown_at: None,
     };
     Some((host, sighting))
 }
@@ -189,7 +232,13 @@ mod tests {
         sightings.record("zk1", [127, 0, 0, 4].into());
         sightings.record("zk1", [127, 0, 0, 5].into());
         assert_eq!(addresses(&sightings), ["127.0.0.5:7"]);
-        until("the file is written", || addresses(&start()) == ["127.0.0.5:7"]);
+        let restarted = || {
+            let sightings = start();
+            assert!(addresses(&sightings).is_empty(), "only remembered");
+            sightings.confirm("zk1", [127, 0, 0, 5].into());
+            addresses(&sightings)
+        };
+        until("the file is written", || restarted() == ["127.0.0.5:7"]);
     }
 
     #[tokio::test]

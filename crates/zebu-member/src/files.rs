@@ -30,7 +30,7 @@ impl<O: Outside> Member<O> {
         self.end_hold_for_new_tree(out);
         out.release_files();
         if let Some(last) = truncate_after {
-            out.truncate_log(last)?;
+            out.truncate_log(last, self.old_files())?;
         }
         let recent = out.reload()?;
         let last = recent.last();
@@ -54,7 +54,7 @@ impl<O: Outside> Member<O> {
             out.save_refilling(Some(self.peer.own().accepted_epoch))?;
         }
         out.release_files();
-        out.install_tree(received)?;
+        out.install_tree(received, self.old_files())?;
         self.continue_log(out, last);
         Ok(())
     }

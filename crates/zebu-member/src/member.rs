@@ -378,6 +378,9 @@ impl<O: Outside> Member<O> {
         from: Sid,
         message: &ElectionMessage<impl AsRef<[u8]>>,
     ) -> Result<(), Stopped> {
+        if !self.admits(out, from, message)? {
+            return Ok(());
+        }
         if let Some(config) = self.newer_config(out, from, message.config.as_ref().map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.config_reported(config, now, effects))?;
         }
@@ -430,6 +433,7 @@ impl<O: Outside> Member<O> {
                 notification: *notification,
                 config: Some(&self.config_text),
                 change: change.as_deref().map(str::as_bytes),
+                identity: self.peer.identity(),
             },
         );
     }
@@ -605,6 +609,7 @@ impl<O: Outside> Member<O> {
             Effect::Notify(outgoing) => self.notify(out, &outgoing),
             Effect::Lead(effect) => return self.lead(out, effect),
             Effect::Learn(effect) => return self.learn(out, effect),
+            Effect::Identity(effect) => return self.keep_identity(out, effect),
             Effect::OpenQuorumPort => {
                 self.end_search(out);
                 self.duty = Duty::Leading(Leading::default());

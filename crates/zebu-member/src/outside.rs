@@ -6,10 +6,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use zebu_node::{HoldReport, Host, ReconfigRefusal, Stopped};
-use zebu_proto::quorum::{ConfigTextError, ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
+use zebu_proto::quorum::{
+    ConfigTextError, ElectionMessage, IdentityRecord, LeaderMessage, LearnerMessage, QuorumConfig,
+};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
-use zebu_zab::{LearnerId, LogRead, Members, Proposal, RecentHistory};
+use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory};
 
 use crate::routes::Route;
 
@@ -58,6 +60,15 @@ pub trait Outside {
     /// If the disk fails.
     fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped>;
 
+    /// Saves the ensemble's identity.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn save_identity(&mut self, record: IdentityRecord) -> Result<(), Stopped>;
+
+    /// Saves the ensemble's identity in the background. The record may be lost, but must not replace a later one.
+    fn save_identity_soon(&mut self, record: IdentityRecord);
+
     /// Closes the transaction log and abandons any snapshot in progress. The caller must ensure that no log write is in
     /// progress, and must not start one until it has called [`Outside::resume_files`].
     fn release_files(&mut self);
@@ -73,7 +84,7 @@ pub trait Outside {
     ///
     /// # Errors
     /// If the disk fails.
-    fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped>;
+    fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped>;
 
     /// Reloads the server's data from disk, replacing the in-memory tree. Returns the most recent transactions. Called
     /// only between `release_files` and `resume_files`, while no client is being served.
@@ -87,7 +98,7 @@ pub trait Outside {
     ///
     /// # Errors
     /// If the disk fails.
-    fn install_tree(&mut self, received: Self::ReceivedTree) -> Result<(), Stopped>;
+    fn install_tree(&mut self, received: Self::ReceivedTree, old: OldFiles) -> Result<(), Stopped>;
 
     /// Replaces the in-memory tree that clients read from. Called only while no client is being served.
     fn replace_tree(&mut self, tree: Tree);
@@ -176,6 +187,15 @@ pub enum LogLimit {
     None,
 }
 
+/// What becomes of the files that a leader's history replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OldFiles {
+    /// The leader has all that is in them.
+    Delete,
+    /// They may be the only copy of something. What Java ZooKeeper would keep stays under another name.
+    Keep,
+}
+
 /// A port that accepts learners.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LearnerPort {
@@ -235,6 +255,8 @@ pub enum Event<'a> {
     CommitReceived(Zxid),
     /// This server is removing all transactions after this zxid, at the leader's request. They were never committed.
     Truncating(Zxid),
+    /// This server does not join the others, because their history is not its own. That lasts until it serves again.
+    Refused(Mismatch),
     /// An ensemble configuration has taken effect.
     ConfigActivated(&'a QuorumConfig),
     /// Another server has sent an ensemble configuration that cannot be decoded.

@@ -136,7 +136,7 @@ impl<O: Outside> Member<O> {
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
     pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {
         let Duty::Looking(looking) = &mut self.duty else { return };
-        if looking.read_only_at.take_if(|at| *at <= now).is_some() {
+        if looking.read_only_at.take_if(|at| *at <= now).is_some() && self.peer.refusal().is_none() {
             self.serve(out, MemberRole::ReadOnly, None, Node::begin_reading);
             self.release_early_clients(out);
         }

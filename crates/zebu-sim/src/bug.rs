@@ -6,7 +6,7 @@
 
 use zebu_member::Fault;
 use zebu_node::HoldFault;
-use zebu_zab::Remedy;
+use zebu_zab::{IdentityRule, Remedy};
 
 /// A fault that can be injected into a simulated server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -193,6 +193,16 @@ pub enum Bug {
     RoomUnnoticed,
     /// A leader steps down whenever its disk is nearly full, even if every other server's disk is full too.
     LowLeaderGivesUp,
+    /// A server counts the votes of another ensemble, and takes its lists.
+    ForeignVotesCounted,
+    /// A server follows a leader that lacks its committed history.
+    OtherHistoryFollowed,
+    /// A server deletes its files for the tree of a leader that may lack their contents.
+    UnknownHistoryDeleted,
+    /// An identity becomes firm although a voter may have another one.
+    IdentityFirmEarly,
+    /// An identity stays firm under a Java leader, whose history may be another.
+    IdentityKeptUnderJava,
     /// A server that cannot lead, for example because it accepts no connections, wins every election.
     FailedWinnerChosenAgain,
     /// A leader that receives nothing loses its quorum, and wins the next election.
@@ -269,8 +279,20 @@ impl Bug {
         }
     }
 
+    /// Returns the rule about identities that this bug switches off.
+    pub(crate) const fn without_identity_rule(self) -> Option<IdentityRule> {
+        match self {
+            Self::ForeignVotesCounted => Some(IdentityRule::IgnoreForeigners),
+            Self::OtherHistoryFollowed => Some(IdentityRule::RefuseOtherHistory),
+            Self::UnknownHistoryDeleted => Some(IdentityRule::KeepUnknown),
+            Self::IdentityFirmEarly => Some(IdentityRule::AwaitAllVoters),
+            Self::IdentityKeptUnderJava => Some(IdentityRule::DoubtUnderOthers),
+            _ => None,
+        }
+    }
+
     /// All faults.
-    pub const ALL: [Self; 85] = [
+    pub const ALL: [Self; 90] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -350,6 +372,11 @@ impl Bug {
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,
+        Self::ForeignVotesCounted,
+        Self::OtherHistoryFollowed,
+        Self::UnknownHistoryDeleted,
+        Self::IdentityFirmEarly,
+        Self::IdentityKeptUnderJava,
         Self::FailedWinnerChosenAgain,
         Self::DeafLeaderStands,
         Self::SilentWinnerAwaited,

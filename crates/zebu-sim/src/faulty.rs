@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use zebu_member::OldFiles;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, Zxid};
-use zebu_store::{EpochFile, LogIterator, Store, StoreError};
+use zebu_store::{EpochFile, LogIterator, Replaced, Store, StoreError};
 use zebu_tree::Tree;
 use zebu_zab::{LogPart, Proposal, RecentHistory};
 
@@ -85,7 +86,7 @@ impl Machine {
             // Injected fault: ignore all transactions in the log after the last applied one.
             let disk = copy_of(&self.disk, 0);
             let store = Store::open(Arc::new(disk), self.store.options().clone())?;
-            cut_files(&store, applied)?;
+            cut_files(&store, applied, OldFiles::Delete)?;
             let (tree, _, recent) = load(&store)?;
             return Ok((tree, recent));
         }
@@ -116,7 +117,7 @@ impl Machine {
     }
 
     /// Truncates the log after `wanted`.
-    pub(crate) fn cut(&mut self, wanted: Zxid) -> Stored<()> {
+    pub(crate) fn cut(&mut self, wanted: Zxid, old: OldFiles) -> Stored<()> {
         match self.bug {
             Some(Bug::SnapshotSurvivesTruncation) => {
                 let kept: Vec<(PathBuf, Vec<u8>)> = self
@@ -126,18 +127,18 @@ impl Machine {
                     .filter(|snapshot| snapshot.zxid > wanted)
                     .filter_map(|snapshot| Some((snapshot.path.clone(), self.disk.contents(&snapshot.path)?)))
                     .collect();
-                cut_files(&self.store, wanted)?;
+                cut_files(&self.store, wanted, old)?;
                 for (path, bytes) in kept {
                     self.disk.damage(&path, |file| *file = bytes);
                 }
             }
             _ if self.is_java || self.bug == Some(Bug::FirstRecordSurvivesTruncation) => {
                 match self.first_logged_from(wanted)? {
-                    Some(first) if first != wanted => cut_files(&self.store, first)?,
-                    _ => return cut_files(&self.store, wanted),
+                    Some(first) if first != wanted => cut_files(&self.store, first, old)?,
+                    _ => return cut_files(&self.store, wanted, old),
                 }
             }
-            _ => return cut_files(&self.store, wanted),
+            _ => return cut_files(&self.store, wanted, old),
         }
         self.wrong.truncated = Some(wanted);
         Ok(())
@@ -157,7 +158,7 @@ impl Machine {
     }
 
     /// Saves a tree from the leader as a snapshot, which normally replaces the server's old snapshots and logs.
-    pub(crate) fn install(&self, received: &Dump) -> Stored<()> {
+    pub(crate) fn install(&self, received: &Dump, old: OldFiles) -> Stored<()> {
         let is_ahead = self.logged < received.zxid && self.is_trusted;
         match self.bug {
             Some(Bug::SnapshotNotDurable) => Ok(()),
@@ -173,7 +174,7 @@ impl Machine {
                 }
                 Ok(())
             }
-            _ => write_snapshot_for(&self.store, received),
+            _ => write_snapshot_for(&self.store, received, replaced(old)),
         }
     }
 
@@ -199,10 +200,17 @@ impl Machine {
 
 /// Removes all transactions after `last` from the log. Does nothing if the store reports that this truncation is
 /// impossible.
-fn cut_files(store: &Store, last: Zxid) -> Stored<()> {
-    match store.truncate_log(last) {
+fn cut_files(store: &Store, last: Zxid, old: OldFiles) -> Stored<()> {
+    match store.truncate_log_with(last, replaced(old)) {
         Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
         Err(error) => Err(error),
+    }
+}
+
+const fn replaced(old: OldFiles) -> Replaced {
+    match old {
+        OldFiles::Delete => Replaced::Deleted,
+        OldFiles::Keep => Replaced::Kept,
     }
 }
 

@@ -12,8 +12,9 @@ use std::sync::Arc;
 
 use zebu_member::{Member, MemberConfig};
 use zebu_node::{Node, NodeConfig, Standalone};
+use zebu_proto::quorum::EnsembleId;
 use zebu_store::sim_disk::SimDisk;
-use zebu_store::{Store, StoreOptions};
+use zebu_store::{Replaced, Store, StoreOptions};
 use zebu_tree::{Settings, Tree};
 use zebu_zab::{OwnHistory, Peer, PeerConfig};
 
@@ -56,6 +57,8 @@ pub(crate) struct Setup {
     pub(crate) is_standalone: bool,
     /// Whether the server writes its files the way a Java server does.
     pub(crate) is_java: bool,
+    /// The id for an ensemble that this process may found. `None` for Java and earlier releases, which have no identities.
+    pub(crate) fresh_id: Option<EnsembleId>,
     /// Whether to inject frequent power failures during synchronization, while the server is saving the leader's data.
     pub(crate) is_interrupted: bool,
     /// Whether the server acknowledges each transaction individually during synchronization, before it acknowledges
@@ -76,7 +79,7 @@ impl Process {
         };
         let store = Store::open(Arc::new(disk.clone()), options)?;
         if let Some(dump) = &setup.interrupted {
-            write_snapshot_for(&store, dump)?;
+            write_snapshot_for(&store, dump, Replaced::Deleted)?;
         }
         let (tree, recovered, recent) = load(&store)?;
         setup.peer.is_untrusted = !recovered.trustworthy;
@@ -85,6 +88,8 @@ impl Process {
         if recovered.needs_snapshot && recovered.trustworthy {
             write_snapshot(&store, &dump(&mut Tree::new(Settings::default())))?;
         }
+        let fresh_id = setup.fresh_id.filter(|_| !setup.is_standalone);
+        let identity = fresh_id.map(|_| store.load_identity()).transpose()?.flatten();
         let epochs = store.load_epochs(recovered.last_zxid)?;
         let own = OwnHistory {
             accepted_epoch: epochs.accepted,
@@ -102,7 +107,13 @@ impl Process {
             machine.stand_alone();
             Driver::Standalone(Box::new(Standalone::new(node, setup.node.tick_ms, &mut machine)))
         } else {
-            let peer = Peer::new(setup.peer, own, recent).with_log();
+            let mut peer = Peer::new(setup.peer, own, recent).with_log();
+            if let Some(fresh_id) = fresh_id {
+                peer = peer.with_identity(identity, fresh_id);
+            }
+            if let Some(rule) = setup.bug.and_then(Bug::without_identity_rule) {
+                peer.switch_off(rule);
+            }
             let mut member = Member::new(setup.member, node, peer, &mut machine);
             if let Some(fault) = setup.bug.and_then(Bug::in_member) {
                 member.put_in(fault);

@@ -7,7 +7,7 @@
 //! 2. The snapshot is renamed to its final name. From then on, a restart recovers the new state and does not need the
 //!    older files. If the old history extends beyond the snapshot, a restart still recovers the old history. This is
 //!    correct, because this server has not acknowledged the new one yet.
-//! 3. The log files are removed, then the other snapshots, both newest first. The old history thus shrinks from the end
+//! 3. The log files are removed or renamed ([`Replaced`]), then the other snapshots, both newest first. The old history thus shrinks from the end
 //!    and never has a gap. Eventually it contains nothing newer than the snapshot.
 //!
 //! If the old files were removed first, a history that other servers rely on could be lost. If the old log were kept,
@@ -17,15 +17,18 @@ use std::path::Path;
 
 use zebu_proto::{Epoch, Zxid};
 
+use crate::set_aside::Disposal;
 use crate::store::Shared;
-use crate::{EpochFile, StoreError, layout};
+use crate::{EpochFile, Replaced, StoreError, layout};
 
 impl Shared {
     /// Makes `snapshot` the only data on disk. The snapshot must already be fully written and synced under a temporary
     /// name.
-    pub(crate) fn install(&self, snapshot: &Path, zxid: Zxid) -> Result<(), StoreError> {
+    pub(crate) fn install(&self, snapshot: &Path, zxid: Zxid, replaced: Replaced) -> Result<(), StoreError> {
         let dir = &self.snapshot_dir;
         let path = dir.join(layout::snapshot_name(zxid, self.options.compression));
+        let disposal = self.disposal(replaced)?;
+        self.keep_copy(&disposal, &path)?;
         let newer_epoch = self.newer_epoch(zxid)?;
         if let Some(epoch) = newer_epoch {
             self.leave_epoch_open(epoch)?;
@@ -36,7 +39,7 @@ impl Shared {
         if let Some(epoch) = newer_epoch {
             self.write_epoch(EpochFile::Current, epoch)?;
         }
-        self.remove_all_but(&path)?;
+        self.remove_all_but(&path, &disposal)?;
         self.trust(&path);
         Ok(())
     }
@@ -76,10 +79,10 @@ impl Shared {
 
     /// Removes the log and all snapshots except `snapshot`. An operator's copies stay where they are, unless a restart
     /// would prefer them to `snapshot`.
-    pub(crate) fn remove_all_but(&self, snapshot: &Path) -> Result<(), StoreError> {
+    pub(crate) fn remove_all_but(&self, snapshot: &Path, disposal: &Disposal) -> Result<(), StoreError> {
         self.expect_no_log(Zxid::ZERO)?;
         let logs = layout::list_logs(&*self.disk, &self.log_dir)?.into_iter().rev();
-        self.remove_in_order(&self.log_dir, logs.map(|log| log.path))?;
+        self.dispose(disposal, &self.log_dir, logs.map(|log| log.path))?;
         let snapshots = layout::list_snapshots(&*self.disk, &self.snapshot_dir)?;
         let (mut others, mut is_preferred) = (Vec::new(), true);
         for other in snapshots {
@@ -89,6 +92,6 @@ impl Shared {
                 others.push(other);
             }
         }
-        self.discard_snapshots(others)
+        self.discard_snapshots(disposal, others)
     }
 }

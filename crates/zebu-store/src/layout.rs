@@ -32,6 +32,8 @@ pub(crate) const NEWEST_LOG_FILE: &str = "zebu.newest-log";
 pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
 /// Marker file that exists while the server is receiving its lost data from a leader. See `refill.rs`.
 pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
+/// File with the identity of the ensemble. See `identity.rs`.
+pub(crate) const IDENTITY_FILE: &str = "zebu.ensemble";
 
 const LOG_PREFIX: &str = "log.";
 const SNAPSHOT_PREFIX: &str = "snapshot.";

@@ -16,8 +16,10 @@
 //! | `<dataDir>/version-2/zebu.expected-log` | name of the newest log file that must exist | `log/newest.rs` |
 //! | `<dataDir>/version-2/zebu.refilling` | epoch of the leader that is replacing lost data | [`Store::set_refilling`] |
 //! | `<dataLogDir>/version-2/cut-from-log.*` | copies of bytes that recovery removed | [`Cut`] |
+//! | `<dataDir>/version-2/zebu.ensemble` | the identity of the ensemble | [`Store::load_identity`] |
+//! | `version-2/replaced-*`, `version-2/set-aside-*/` | histories that are out of use | [`Replaced`], [`Store::set_aside`] |
 //!
-//! Only zebu uses the last five files. Java ZooKeeper ignores them.
+//! Only zebu uses the last seven files. Java ZooKeeper ignores them.
 //!
 //! The crate guarantees that once [`LogWriter::flush`] has returned, [`Store::recover`] finds the flushed transactions
 //! after any crash. Recovery never returns part of a transaction. If files are damaged and acknowledged transactions
@@ -28,6 +30,7 @@
 mod disk;
 mod epoch;
 mod error;
+mod identity;
 mod install;
 mod layout;
 mod log;
@@ -37,6 +40,7 @@ mod page_cache;
 mod purge;
 mod recover;
 mod refill;
+mod set_aside;
 #[cfg(any(test, feature = "sim-disk"))]
 pub mod sim_disk;
 mod snapshot;
@@ -53,5 +57,6 @@ pub use options::StoreOptions;
 pub use purge::Purged;
 pub use recover::{Cut, Recovered, RecoverySink, SinkError};
 pub use refill::is_partly_refilled;
+pub use set_aside::Replaced;
 pub use snapshot::{Sections, SnapshotDigest, SnapshotWriter};
 pub use store::{DirSizes, Store, UnsyncedDirs};

@@ -43,7 +43,7 @@ impl Store {
         };
         // Delete snapshots before log files, and older files before newer ones. If the process stops partway through,
         // the remaining files are then still sufficient for recovery.
-        let old_snapshots: Vec<PathBuf> = snapshots
+        let mut old_snapshots: Vec<PathBuf> = snapshots
             .into_iter()
             .rev()
             .filter(|snapshot| snapshot.zxid < oldest)
@@ -60,6 +60,19 @@ impl Store {
             if layout::parse_cut_name(&entry.name).is_some_and(|first| first < oldest) {
                 old_logs.push(doomed(shared.log_dir.join(&entry.name), entry.len));
             }
+        }
+        let replaced = |dir| shared.purgeable(dir, oldest);
+        old_logs.extend(
+            replaced(&shared.log_dir)?
+                .into_iter()
+                .map(|(path, len)| doomed(path, len)),
+        );
+        if shared.snapshot_dir != shared.log_dir {
+            old_snapshots.extend(
+                replaced(&shared.snapshot_dir)?
+                    .into_iter()
+                    .map(|(path, len)| doomed(path, len)),
+            );
         }
         shared.remove_in_order(&shared.snapshot_dir, old_snapshots)?;
         shared.remove_in_order(&shared.log_dir, old_logs)?;

@@ -21,6 +21,7 @@ use zebu_proto::{AclList, SessionId, Zxid};
 
 use crate::disk::is_out_of_space;
 use crate::log::{self, FileEnd, HEADER_BYTES, LogFileReader, ReadRules};
+use crate::set_aside::Disposal;
 use crate::snapshot::{self, Loaded};
 use crate::{
     Disk, EpochFile, LogFile, LogIterator, LogProblem, SnapshotDigest, SnapshotFile, SnapshotProblem, Store,
@@ -290,7 +291,7 @@ impl Store {
         }
         self.shared().sync_file(&snapshot.path)?;
         self.shared().sync_dir(&self.shared().snapshot_dir)?;
-        self.shared().remove_all_but(&snapshot.path)?;
+        self.shared().remove_all_but(&snapshot.path, &Disposal::DELETE)?;
         Ok(Vec::new())
     }
 

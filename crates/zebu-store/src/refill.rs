@@ -60,7 +60,7 @@ impl Shared {
     /// Returns the contents for the file `currentEpoch`.
     pub(crate) fn current_epoch_text(&self, epoch: Epoch) -> Result<String, StoreError> {
         let zero = if self.has_refill_marker()? { "0" } else { "" };
-        Ok(format!("{zero}{epoch}"))
+        Ok(format!("{zero}{epoch}{}", self.identity.end_of_epoch()))
     }
 
     fn has_refill_marker(&self) -> Result<bool, StoreError> {
@@ -94,7 +94,7 @@ impl Store {
         if has_leading_zero(&*shared.disk, &dir.join(current))?
             && let Some(epoch) = self.read_epoch(EpochFile::Current)?
         {
-            shared.write_whole(dir, current, epoch.to_string().as_bytes())?;
+            shared.write_whole(dir, current, shared.current_epoch_text(epoch)?.as_bytes())?;
         }
         Ok(())
     }

@@ -8,8 +8,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zebu_proto::Zxid;
 
+use crate::identity::IdentityFile;
 use crate::log::ReadRules;
 use crate::page_cache::CachedFiles;
+use crate::set_aside::Disposal;
 use crate::{
     Disk, DiskLock, LogFile, LogIterator, LogWriter, SnapshotFile, SnapshotWriter, StoreError, StoreOptions, layout,
 };
@@ -35,6 +37,7 @@ pub(crate) struct Shared {
     /// See [`Store::awaits_refill`].
     pub(crate) awaits_refill: AtomicBool,
     pub(crate) cached: CachedFiles,
+    pub(crate) identity: IdentityFile,
     /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
     /// them again.
     trusted: Mutex<BTreeSet<PathBuf>>,
@@ -268,6 +271,7 @@ impl Shared {
             last_flushed: AtomicI64::new(0),
             unpassed_snapshot: AtomicI64::new(0),
             cached: CachedFiles::default(),
+            identity: IdentityFile::default(),
             trusted: Mutex::default(),
             expected_log: Mutex::default(),
             locks: Vec::new(),
@@ -311,9 +315,10 @@ impl Shared {
     }
 
     /// Makes sure that no server loads these snapshots again, in the given order. An operator's copy is renamed, and
-    /// all others are removed.
+    /// all others are disposed of.
     pub(crate) fn discard_snapshots(
         &self,
+        disposal: &Disposal,
         snapshots: impl IntoIterator<Item = SnapshotFile>,
     ) -> Result<(), StoreError> {
         for snapshot in snapshots {
@@ -322,7 +327,7 @@ impl Shared {
                 renamed.map_err(|error| StoreError::io("rename", &snapshot.path, error))?;
                 self.sync_dir(&self.snapshot_dir)?;
             } else {
-                self.remove_in_order(&self.snapshot_dir, [snapshot.path])?;
+                self.dispose(disposal, &self.snapshot_dir, [snapshot.path])?;
             }
         }
         Ok(())

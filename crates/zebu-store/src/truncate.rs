@@ -9,7 +9,7 @@ use zebu_proto::Zxid;
 
 use crate::log::{self, LogFileReader};
 use crate::snapshot;
-use crate::{LogFile, LogProblem, SnapshotFile, Store, StoreError};
+use crate::{LogFile, LogProblem, Replaced, SnapshotFile, Store, StoreError};
 
 impl Store {
     /// Removes all transactions after `to` from the log. Also deletes every snapshot that contains such a transaction.
@@ -23,6 +23,14 @@ impl Store {
     /// to `to` exist only in a later snapshot and not in the log. Nothing is changed in either case. A damaged log or a
     /// disk failure causes the same errors as in [`Store::recover`].
     pub fn truncate_log(&self, to: Zxid) -> Result<Zxid, StoreError> {
+        self.truncate_log_with(to, Replaced::Deleted)
+    }
+
+    /// Like [`Store::truncate_log`], but `replaced` says what becomes of the snapshots, which Java ZooKeeper keeps.
+    ///
+    /// # Errors
+    /// Same as [`Store::truncate_log`].
+    pub fn truncate_log_with(&self, to: Zxid, replaced: Replaced) -> Result<Zxid, StoreError> {
         let snapshots = self.snapshots()?;
         let (base, tainted) = self.base_for(to, &snapshots)?;
         let (last, next) = self.around(to, base)?;
@@ -42,7 +50,7 @@ impl Store {
         let shared = self.shared();
         // Remove the snapshots first. Otherwise, after a crash, a leftover snapshot would restore transactions that are
         // no longer in the log.
-        shared.discard_snapshots(tainted)?;
+        shared.discard_snapshots(&shared.disposal(replaced)?, tainted)?;
         let (kept, later): (Vec<LogFile>, Vec<LogFile>) = logs.into_iter().partition(|log| log.first <= to);
         if let Some(first) = later.first() {
             shared.expect_no_log(first.first)?;

@@ -194,6 +194,11 @@ impl Learner {
         self.stage == Stage::Introduced
     }
 
+    /// Returns whether this server has accepted the epoch, and waits for DIFF, TRUNC or SNAP.
+    pub(crate) fn is_promised(&self) -> bool {
+        self.stage == Stage::Promised
+    }
+
     /// Returns whether this server has saved the leader's whole history and the leader's epoch to its own disk.
     pub(crate) const fn has_stored_history(&self) -> bool {
         matches!(self.stage, Stage::Acknowledged | Stage::Broadcast)
@@ -423,13 +428,17 @@ impl Learner {
         if last == wanted {
             self.stage = Stage::Syncing;
         } else {
-            // The log does not contain the zxid that the leader sent in TRUNC, so reconnect and request a snapshot.
-            // This server will acknowledge the epoch a second time. That is safe, because only the first
-            // acknowledgement counts towards the leader's quorum.
-            self.wants_snapshot = true;
-            self.stage = Stage::Connecting;
-            out.push(LearnerEffect::Connect(self.leader).into());
+            // The log does not contain the zxid that the leader sent in TRUNC, so the rest would not fit.
+            self.ask_for_tree(out);
         }
+    }
+
+    /// Reconnects and requests a snapshot. This server will acknowledge the epoch a second time. That is safe, because
+    /// only the first acknowledgement counts towards the leader's quorum.
+    pub(crate) fn ask_for_tree(&mut self, out: &mut Effects) {
+        self.wants_snapshot = true;
+        self.stage = Stage::Connecting;
+        out.push(LearnerEffect::Connect(self.leader).into());
     }
 
     /// Reports that more of the leader's tree has arrived. This restarts the timeout on the leader connection, because

@@ -18,6 +18,7 @@ extern crate alloc;
 
 mod catch_up;
 mod election;
+mod evidence;
 mod history;
 mod leader;
 mod learner;
@@ -30,6 +31,7 @@ mod vote;
 
 pub use catch_up::{LogRead, SyncLimits};
 pub use election::{ElectionTimes, Outgoing};
+pub use evidence::Mismatch;
 pub use history::{LogPart, Proposal, RecentHistory, follows};
 pub use leader::{HANDED_OVER, Leader, LeaderEffect, LearnerId, OwnHistory, RETIRED, SyncId, Times};
 pub use learner::{LEADER_LOST, Learner, LearnerEffect};
@@ -37,5 +39,5 @@ pub use members::Members;
 pub use observer_master::ObserverMaster;
 #[cfg(feature = "faults")]
 pub use peer::Faults;
-pub use peer::{Effect, Peer, PeerConfig};
+pub use peer::{Effect, IdentityEffect, IdentityRule, Peer, PeerConfig};
 pub use remedy::Remedy;

@@ -3,6 +3,7 @@
 //!
 //! Source: `org.apache.zookeeper.server.quorum.QuorumPeer.run`.
 
+mod belonging;
 mod configuration;
 mod electing;
 mod handover;
@@ -16,6 +17,8 @@ use bytes::Bytes;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage, Notification, PeerState, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+use self::belonging::Belonging;
+pub use self::belonging::{IdentityEffect, IdentityRule};
 use self::waiting::Wait;
 use crate::catch_up::{LogRead, SyncLimits};
 use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
@@ -55,6 +58,8 @@ pub enum Effect {
     Lead(LeaderEffect),
     /// An action requested by the learner role.
     Learn(LearnerEffect),
+    /// An action that concerns the ensemble's identity.
+    Identity(IdentityEffect),
     /// Open the quorum port, because this server may become the leader.
     OpenQuorumPort,
     /// Reload the list of election peers from [`Members::known`], because another server has reported a newer
@@ -96,6 +101,8 @@ pub struct Peer {
     election: Election,
     own: OwnHistory,
     role: Role,
+    /// See [`Peer::with_identity`].
+    belonging: Option<Belonging>,
     /// Set once this server has connected to the winner of the last election.
     wait: Option<Wait>,
     /// The successor that the previous leader designated during a reconfiguration or a handover.
@@ -187,6 +194,7 @@ impl Peer {
             config,
             own,
             role: Role::Settling(Some(recent)),
+            belonging: None,
             named: None,
             heirs: Vec::new(),
             wait: None,
@@ -330,6 +338,7 @@ impl Peer {
 
     /// Checks timeouts, sends pings and resends notifications when they are due.
     pub fn tick(&mut self, now: Millis, out: &mut Effects) {
+        self.watch_identity(now, out);
         match &mut self.role {
             Role::Settling(_) => {}
             Role::Looking(_) => self.elect(now, out, |election, now, notifications| {
@@ -357,8 +366,14 @@ impl Peer {
     /// configuration change. The driver adds the configuration to each notification.
     fn call_members(&mut self, now: Millis, out: &mut Effects) {
         let Role::Leading(leader) = &mut self.role else { return };
+        let sids = leader.take_members_to_call(now);
+        self.call(sids, out);
+    }
+
+    /// Sends the result of the last election to these servers.
+    fn call(&self, sids: impl IntoIterator<Item = Sid>, out: &mut Effects) {
         let mut notifications = Vec::new();
-        for sid in leader.take_members_to_call(now) {
+        for sid in sids {
             self.election.call(sid, &mut notifications);
         }
         out.extend(notifications.into_iter().map(Effect::Notify));
@@ -438,7 +453,8 @@ impl Peer {
         act(leader, &mut outputs);
         for output in outputs.drain(..) {
             match output {
-                RoleOutput::Effect(effect) => {
+                RoleOutput::Effect(mut effect) => {
+                    self.complete_lead(&mut effect, out);
                     if let LeaderEffect::Established(epoch) = effect {
                         self.election.epoch_established(epoch);
                     }
@@ -454,6 +470,7 @@ impl Peer {
         }
         outputs.shrink_to(OUTPUTS_KEPT_MAX);
         self.leader_outputs = outputs;
+        self.note_commits(out);
     }
 
     /// Reports that a learner has connected to a leader's quorum port or a follower's observer port.
@@ -470,6 +487,9 @@ impl Peer {
         now: Millis,
         out: &mut Effects,
     ) {
+        if !self.admits_learner(id, message, out) {
+            return;
+        }
         self.lead(out, |leader, effects| leader.receive(id, message, now, effects));
         self.serve_observers(out, |observers, follower, effects| {
             observers.receive(id, message, follower, now, effects)
@@ -636,7 +656,8 @@ impl Peer {
                         );
                     }
                 }
-                RoleOutput::Effect(effect) => {
+                RoleOutput::Effect(mut effect) => {
+                    self.complete_learn(&mut effect, out);
                     if let LearnerEffect::Serve(epoch) = effect {
                         self.election.epoch_established(epoch);
                         if let Role::Learning(learner, observers) = &mut self.role {
@@ -649,6 +670,7 @@ impl Peer {
         }
         outputs.shrink_to(OUTPUTS_KEPT_MAX);
         self.learner_outputs = outputs;
+        self.note_commits(out);
     }
 
     /// Calls `act` with the [`ObserverMaster`] and this follower's current state.
@@ -669,7 +691,10 @@ impl Peer {
         let mut effects = Vec::new();
         act(observers, follower, &mut effects);
         learner.keep_after(observers.needed_after());
-        out.extend(effects.into_iter().map(Effect::Lead));
+        for mut effect in effects {
+            self.complete_lead(&mut effect, out);
+            out.push(Effect::Lead(effect));
+        }
     }
 
     /// Reports that the connection to the leader is open.
@@ -688,6 +713,13 @@ impl Peer {
         now: Millis,
         out: &mut Effects,
     ) {
+        if !self.admits_leader(&message, now, out) {
+            return;
+        }
+        // A learner that hears its leader has no timeouts, so the pings are its clock.
+        if matches!(message, LeaderMessage::Ping { .. }) {
+            self.watch_identity(now, out);
+        }
         let activated = match message {
             LeaderMessage::CommitAndActivate { zxid, leader } => Some((zxid, leader)),
             _ => None,

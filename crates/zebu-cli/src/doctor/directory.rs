@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 5;
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
-const KNOWN: [&str; 10] = [
+const KNOWN: [&str; 11] = [
     "acceptedEpoch",
     "currentEpoch",
     "acceptedEpoch.tmp",
@@ -35,6 +35,7 @@ const KNOWN: [&str; 10] = [
     "zebu.newest-log",
     "zebu.expected-log",
     "zebu.refilling",
+    "zebu.ensemble",
     ".lock",
 ];
 
@@ -259,7 +260,7 @@ impl Contents {
             &mut self.cuts
         } else if name.starts_with("zebu-tmp.") || name.ends_with(".zebu-tmp") {
             &mut self.temporary
-        } else if KNOWN.contains(&name.as_str()) {
+        } else if KNOWN.contains(&name.as_str()) || name.starts_with("replaced-") || name.starts_with("set-aside-") {
             return;
         } else {
             &mut self.unknown

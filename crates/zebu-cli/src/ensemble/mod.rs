@@ -21,7 +21,10 @@ use crate::exit_codes::{self, Failure};
 /// The exit codes of `zebu move-leader`, `zebu drain` and `zebu member`.
 pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "done, or it was already so"),
-    (1, "refused, not finished in time, or clients lost their connections; the message says which"),
+    (
+        1,
+        "refused, not finished in time, or clients lost their connections; the message says which",
+    ),
     exit_codes::INVALID_ARGUMENTS,
 ];
 

@@ -338,6 +338,20 @@ pub(super) static KEYS: &[Key] = &[
     )
     .about("how long a server that knows no leader keeps the connections of its clients, beyond the time for which Java would; 0 closes them at once; exists only in zebu"),
     used(
+        "setAsideData",
+        Prefixed,
+        Set::Text {
+            allowed: "the value that the server's log names, such as 100000035-9c1e07aa41",
+            set: |d, text| {
+                let (zxid, digest) = text.split_once('-')?;
+                let [zxid, digest] = [zxid, digest].map(|hex| u64::from_str_radix(hex, 16).ok());
+                d.config.set_aside_data = Some(format!("{:x}-{:x}", zxid?, digest?));
+                Some(())
+            },
+        },
+    )
+    .about("a member that does not join the others because it has another history puts the data with this name aside, and takes theirs; exists only in zebu"),
+    used(
         "silenceLimitMs",
         Prefixed,
         Set::Count {

@@ -94,6 +94,7 @@ mod tests {
                 notification,
                 config: Some(&b""[..]),
                 change: None,
+                identity: None,
             };
             let mut bytes = alloc::vec::Vec::new();
             message.encode(&mut bytes);

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use super::learner_message::epoch_of;
 use super::packet::encode_packet;
-use super::{PROTOCOL_VERSION, PacketType, QuorumPacket};
+use super::{PROTOCOL_VERSION, PacketType, QuorumPacket, Testimony};
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Epoch, SessionId, Sid, Zxid};
 
@@ -20,6 +20,8 @@ pub enum LeaderMessage<B> {
         epoch: Epoch,
         /// [`PROTOCOL_VERSION`].
         protocol_version: i32,
+        /// The sender's ensemble and history. Only zebu sends this, and only to a learner that has introduced itself.
+        testimony: Option<Testimony>,
     },
     /// DIFF: the learner keeps its whole history; missing transactions follow as proposals.
     Diff {
@@ -141,12 +143,15 @@ impl<B> LeaderMessage<B> {
     pub fn decode_as<'a>(packet: &QuorumPacket<'a>, own: impl FnOnce(&'a [u8]) -> B) -> Result<Self, DecodeError> {
         let zxid = packet.zxid;
         Ok(match PacketType::from_i32(packet.kind) {
-            Some(PacketType::LeaderInfo) => Self::LeaderInfo {
-                epoch: epoch_of(packet, "zxid of LEADERINFO")?,
-                protocol_version: packet
-                    .data_reader("data of LEADERINFO")?
-                    .int("protocolVersion of LEADERINFO")?,
-            },
+            Some(PacketType::LeaderInfo) => {
+                let epoch = epoch_of(packet, "zxid of LEADERINFO")?;
+                let mut reader = packet.data_reader("data of LEADERINFO")?;
+                Self::LeaderInfo {
+                    epoch,
+                    protocol_version: reader.int("protocolVersion of LEADERINFO")?,
+                    testimony: Testimony::decode(&mut reader),
+                }
+            }
             Some(PacketType::Diff) => Self::Diff { zxid },
             Some(PacketType::Trunc) => Self::Trunc { zxid },
             Some(PacketType::Snap) => Self::Snap { zxid },
@@ -215,6 +220,7 @@ impl<B> LeaderMessage<B> {
         Self::LeaderInfo {
             epoch,
             protocol_version: PROTOCOL_VERSION,
+            testimony: None,
         }
     }
 
@@ -270,12 +276,14 @@ impl<B: AsRef<[u8]>> LeaderMessage<B> {
             Self::LeaderInfo {
                 epoch,
                 protocol_version,
-            } => encode_packet(
-                out,
-                kind,
-                Zxid::epoch_start(*epoch),
-                Some(&[&protocol_version.to_be_bytes()]),
-            ),
+                testimony,
+            } => {
+                let mut data = protocol_version.to_be_bytes().to_vec();
+                if let Some(testimony) = testimony {
+                    testimony.encode(&mut data);
+                }
+                encode_packet(out, kind, Zxid::epoch_start(*epoch), Some(&[&data]));
+            }
             Self::NewLeader { epoch, config } => match config {
                 Some(config) => encode_packet(out, kind, Zxid::epoch_start(*epoch), Some(&[config.as_ref()])),
                 None => encode_packet(out, kind, Zxid::epoch_start(*epoch), None),
@@ -412,7 +420,8 @@ mod tests {
         prop_oneof![
             (epoch(), any::<i32>()).prop_map(move |(epoch, protocol_version)| LeaderMessage::LeaderInfo {
                 epoch,
-                protocol_version
+                protocol_version,
+                testimony: None
             }),
             zxid().prop_map(move |zxid| LeaderMessage::Diff { zxid }),
             zxid().prop_map(move |zxid| LeaderMessage::Trunc { zxid }),

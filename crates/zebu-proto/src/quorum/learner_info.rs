@@ -1,6 +1,6 @@
 //! The payload of a learner's first packet.
 
-use super::{ConfigVersion, PROTOCOL_VERSION};
+use super::{ConfigVersion, Introduction, PROTOCOL_VERSION};
 use crate::Sid;
 use crate::jute::{DecodeError, Reader, Write};
 
@@ -16,6 +16,8 @@ pub struct LearnerInfo {
     /// The version of the learner's committed configuration; `None` for servers older than 3.5. The leader must reject
     /// a learner whose configuration is newer than the leader's.
     pub config_version: Option<ConfigVersion>,
+    /// The learner's ensemble and history. Only zebu sends this, and only after `config_version`.
+    pub introduction: Option<Introduction>,
 }
 
 impl LearnerInfo {
@@ -29,6 +31,7 @@ impl LearnerInfo {
             sid,
             protocol_version: PROTOCOL_VERSION,
             config_version: Some(config_version),
+            introduction: None,
         }
     }
 
@@ -47,6 +50,7 @@ impl LearnerInfo {
                 Some(_) => reader.long("configVersion").ok().map(ConfigVersion),
                 None => None,
             },
+            introduction: Introduction::decode(&mut reader),
         })
     }
 
@@ -56,6 +60,9 @@ impl LearnerInfo {
         out.int(self.protocol_version);
         if let Some(version) = self.config_version {
             out.long(version.0);
+            if let Some(introduction) = self.introduction {
+                introduction.encode(out);
+            }
         }
     }
 }
@@ -71,6 +78,7 @@ mod tests {
             sid: Sid(5),
             protocol_version,
             config_version: config_version.map(ConfigVersion),
+            introduction: None,
         };
         assert_eq!(LearnerInfo::decode(bytes), Ok(expected), "{} bytes", bytes.len());
     }

@@ -387,6 +387,7 @@ mod tests {
                     sid: Sid(sid),
                     protocol_version,
                     config_version: version.map(ConfigVersion),
+                    introduction: None,
                 }
             })
         };

@@ -16,6 +16,7 @@
 
 mod address;
 mod config;
+mod identity;
 mod initial_message;
 mod leader_message;
 mod learner_info;
@@ -26,6 +27,7 @@ mod snapshot_stream;
 
 pub use address::HostPort;
 pub use config::{ChangeError, ConfigTextError, ConfigVersion, Member, MemberAddress, QuorumConfig, Role};
+pub use identity::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, Introduction, Testimony};
 pub use initial_message::{ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, InitialMessageError};
 pub use leader_message::{LeaderMessage, Resumption};
 pub use learner_info::LearnerInfo;

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
+use super::EnsembleIdentity;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write, begin_frame, end_frame};
 use crate::{Sid, Zxid};
 
@@ -119,7 +120,8 @@ impl Notification {
 /// | 28 | epoch of the proposed leader | long; absent in the oldest (28-byte) format |
 /// | 36 | version | int, [`Notification::VERSION`]; ignored in the older 40-byte format |
 /// | 40 | configuration | int length, then its text, see [`super::QuorumConfig`]; from version 2 on |
-/// | after the text | proposed configuration | optional; int length, then its text |
+/// | after the text | proposed configuration | optional; int length (-1 for none), then its text |
+/// | after that | the sender's ensemble | optional; see [`EnsembleIdentity`] |
 ///
 /// The proposed configuration (`change`) is a membership change that the sender has seen, but that may not be committed
 /// yet. Only zebu sends this field. Java ZooKeeper ignores everything after the first configuration.
@@ -136,6 +138,8 @@ pub struct ElectionMessage<Text> {
     /// A newer configuration, in text form, that the sender has seen but that may not be committed yet. Only sent if
     /// `config` is also sent.
     pub change: Option<Text>,
+    /// The sender's ensemble. Only zebu sends it, and only together with `config`.
+    pub identity: Option<EnsembleIdentity>,
 }
 
 impl<'a> ElectionMessage<&'a [u8]> {
@@ -155,7 +159,7 @@ impl<'a> ElectionMessage<&'a [u8]> {
         // the placeholder zxid sent by non-voting servers (`i64::MIN`) yields a negative epoch.
         let mut peer_epoch = zxid.0 >> 32;
         let mut version = 0;
-        let (mut config, mut change) = (None, None);
+        let (mut config, mut change, mut identity) = (None, None, None);
         if payload.len() != 28 {
             peer_epoch = reader.long("peerEpoch")?;
             version = reader.int("version")?;
@@ -172,6 +176,7 @@ impl<'a> ElectionMessage<&'a [u8]> {
             // Only zebu sends this field. Future Java releases may put other data here, so ignore the bytes if they are
             // not a valid length-prefixed buffer.
             change = reader.buffer("change").ok().flatten();
+            identity = EnsembleIdentity::decode(&mut reader);
         }
         let state =
             PeerState::from_i32(state).ok_or_else(|| unknown.error("state", DecodeErrorKind::Unknown(state)))?;
@@ -190,6 +195,7 @@ impl<'a> ElectionMessage<&'a [u8]> {
             notification,
             config,
             change,
+            identity,
         })
     }
 
@@ -200,6 +206,7 @@ impl<'a> ElectionMessage<&'a [u8]> {
             notification: self.notification,
             config: self.config.map(<[u8]>::to_vec),
             change: self.change.map(<[u8]>::to_vec),
+            identity: self.identity,
         }
     }
 
@@ -220,8 +227,11 @@ impl<'a> ElectionMessage<&'a [u8]> {
             Some(config) => {
                 out.int(version);
                 out.buffer(Some(config));
-                if self.change.is_some() {
+                if self.change.is_some() || self.identity.is_some() {
                     out.buffer(self.change);
+                }
+                if let Some(identity) = self.identity {
+                    identity.encode(out);
                 }
             }
             None => out.int(1),
@@ -282,6 +292,7 @@ mod tests {
         },
         config: Some(b"version=0"),
         change: None,
+        identity: None,
     };
 
     #[test]
@@ -397,6 +408,7 @@ mod tests {
             change in prop::option::of(prop::collection::vec(any::<u8>(), 0..50)),
         ) {
             let message = ElectionMessage {
+                identity: None,
                 notification: Notification {
                     state: PeerState::from_i32(state).unwrap(),
                     vote: vote(numbers[0], numbers[1], numbers[2]),

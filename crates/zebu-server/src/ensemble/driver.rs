@@ -11,7 +11,7 @@ use zebu_store::{Sections, SnapshotDigest};
 use zebu_zab::LearnerId;
 
 use super::learners::SyncKind;
-use super::outside::ServerOutside;
+use super::outside::{ServerOutside, try_to_save_identity};
 use crate::base::exit::{ExitCode, Fatal};
 use crate::node::host::ServerHost;
 use crate::node::node_thread::Driver;
@@ -103,6 +103,11 @@ impl Driver for EnsembleDriver {
     }
 
     fn end(self) -> ServerHost {
+        if let Some(record) = self.member.peer().identity_record() {
+            let store = &self.outside.host.shared.storage.store;
+            store.set_identity(record);
+            try_to_save_identity(store);
+        }
         self.outside.end()
     }
 }

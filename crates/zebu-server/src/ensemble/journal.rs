@@ -7,6 +7,7 @@ use zebu_node::HoldReport;
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
 
+use super::set_aside;
 use super::unserved::{self, OutageReport, Unserved};
 use crate::ops::report::ids;
 use crate::state::shared::{ServerRole, Shared};
@@ -58,8 +59,10 @@ impl Journal {
             Event::Role(role) => self.note_role(shared, *role),
             Event::Serving(epoch) => {
                 shared.ensemble.setbacks.clear();
+                *shared.ensemble.leader_stats.refusal.lock() = None;
                 log_service(shared, *epoch);
             }
+            Event::Refused(mismatch) => set_aside::report(shared, &set_aside::describe(*mismatch)),
             Event::RoleOver { why } => log_end_of_role(shared, why),
             Event::Proposed(proposals) => {
                 stats.proposals.add(proposals.len() as u64);
@@ -139,13 +142,13 @@ impl Journal {
         let Some(OutageReport { since_ms, is_fault }) = outage else {
             return;
         };
+        if let Some(mismatch) = peer.refusal() {
+            return set_aside::report(shared, &set_aside::describe(mismatch));
+        }
         if let Some(epoch) = peer.older_leader() {
-            let own_epoch = peer.own().current_epoch;
-            tracing::error!(
-                target: LOG_TARGET,
-                %epoch, %own_epoch,
-                "the other servers have a leader of an earlier epoch than this server's data, so this server does not join them; if they were restored from a backup or emptied on purpose, stop this server and empty its data directory before their next election: otherwise it brings the earlier data back"
-            );
+            let own = peer.own().current_epoch;
+            let why = format!("they have a leader of an earlier epoch ({epoch}) than this server's data ({own})");
+            return set_aside::report(shared, &why);
         }
         let why = if peer.as_leader().is_some() {
             "elected, but no quorum is in sync with this server yet"

@@ -18,6 +18,7 @@ mod membership;
 mod oracle;
 mod outside;
 mod quorum_port;
+mod set_aside;
 #[cfg(test)]
 mod stalled_tests;
 mod start;

@@ -12,11 +12,13 @@ use parking_lot::Mutex;
 use zebu_config::dynamic_files;
 use zebu_link::background::BackgroundRuntime;
 use zebu_link::protection::Protection;
-use zebu_member::{Event, LearnerPort, LogLimit, Outside, Route};
+use zebu_member::{Event, LearnerPort, LogLimit, OldFiles, Outside, Route};
 use zebu_node::{MemoryShares, Stopped};
-use zebu_proto::quorum::{ElectionMessage, HostPort, LeaderMessage, LearnerMessage, MemberAddress, QuorumConfig};
+use zebu_proto::quorum::{
+    ElectionMessage, HostPort, IdentityRecord, LeaderMessage, LearnerMessage, MemberAddress, QuorumConfig,
+};
 use zebu_proto::{Epoch, Sid, Zxid};
-use zebu_store::{EpochFile, Sections, SnapshotWriter, StoreError};
+use zebu_store::{EpochFile, Replaced, Sections, SnapshotWriter, Store, StoreError};
 use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogRead, Members, RecentHistory};
 
@@ -190,6 +192,18 @@ impl Outside for ServerOutside {
         saved.map_err(|error| self.stopped(&error))
     }
 
+    fn save_identity(&mut self, record: IdentityRecord) -> Result<(), Stopped> {
+        let store = &self.shared().storage.store;
+        store.set_identity(record);
+        store.save_identity().map_err(|error| self.stopped(&error))
+    }
+
+    fn save_identity_soon(&mut self, record: IdentityRecord) {
+        let store = self.shared().storage.store.clone();
+        store.set_identity(record);
+        self.runtime.spawn_blocking(move || try_to_save_identity(&store));
+    }
+
     fn release_files(&mut self) {
         self.host.snapshots.abandon();
         self.host.log.replace(None);
@@ -202,8 +216,8 @@ impl Outside for ServerOutside {
         self.host.snapshots.restart(self.host.applied_count, log_bytes);
     }
 
-    fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped> {
-        match self.shared().storage.store.truncate_log(last) {
+    fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped> {
+        match self.shared().storage.store.truncate_log_with(last, replaced(old)) {
             Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
             Err(error) => Err(self.stopped(&error)),
         }
@@ -221,8 +235,12 @@ impl Outside for ServerOutside {
         Ok(within(self.shared().memory.shares, recent))
     }
 
-    fn install_tree(&mut self, (writer, sections): Self::ReceivedTree) -> Result<(), Stopped> {
-        writer.install(sections).map_err(|error| self.stopped(&error))?;
+    fn install_tree(&mut self, (writer, sections): Self::ReceivedTree, old: OldFiles) -> Result<(), Stopped> {
+        let installed = writer.install_with(sections, replaced(old));
+        installed.map_err(|error| self.stopped(&error))?;
+        if old == OldFiles::Keep {
+            tracing::warn!(target: LOG_TARGET, "the leader's tree has replaced this server's data, and may not contain all of it; the old files are kept as version-2/replaced-*");
+        }
         Ok(())
     }
 
@@ -413,6 +431,20 @@ impl Outside for ServerOutside {
                 .for_each(|conn| conn.wake.notify_one()),
             _ => {}
         }
+    }
+}
+
+const fn replaced(old: OldFiles) -> Replaced {
+    match old {
+        OldFiles::Delete => Replaced::Deleted,
+        OldFiles::Keep => Replaced::Kept,
+    }
+}
+
+/// Saves a record that only adds to the one on disk. That one stays true, so a full disk is no reason to stop.
+pub(super) fn try_to_save_identity(store: &Store) {
+    if let Err(error) = store.save_identity() {
+        tracing::debug!(target: LOG_TARGET, %error, "cannot update the identity of the ensemble");
     }
 }
 

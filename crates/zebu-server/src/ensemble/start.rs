@@ -11,7 +11,7 @@ use zebu_link::protection::Protection;
 use zebu_member::{ContactTimes, Member, MemberConfig};
 use zebu_node::Host as _;
 use zebu_node::MemoryShares;
-use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, MemberAddress, Role};
+use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, EnsembleId, IdentityRecord, MemberAddress, Role};
 use zebu_store::{Recovered, Store, StoreError};
 use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
 
@@ -19,8 +19,8 @@ use super::driver::EnsembleDriver;
 use super::election_port::{ElectionPort, ElectionPortConfig};
 use super::journal::Journal;
 use super::membership::{ClientPort, election_addresses};
-use super::oracle;
 use super::outside::{Links, ServerOutside};
+use super::{oracle, set_aside};
 use crate::base::activity::{self, Activity};
 use crate::base::random::random_seed;
 use crate::base::start_error::StartError;
@@ -40,6 +40,7 @@ pub(crate) struct OwnData {
     own: OwnHistory,
     recent: RecentHistory,
     is_trustworthy: bool,
+    identity: Option<IdentityRecord>,
 }
 
 /// Returns the data this server needs for elections: its latest transactions, collected while loading the log, and the
@@ -48,6 +49,7 @@ pub(crate) struct OwnData {
 /// # Errors
 /// If the epoch files cannot be read.
 pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHistory) -> Result<OwnData, StoreError> {
+    let identity = store.load_identity()?;
     let epochs = store.load_epochs(recovered.last_zxid)?;
     Ok(OwnData {
         own: OwnHistory {
@@ -57,6 +59,7 @@ pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHisto
         },
         recent,
         is_trustworthy: recovered.trustworthy,
+        identity,
     })
 }
 
@@ -65,11 +68,20 @@ pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHisto
 ///
 /// # Errors
 /// If the TLS or SASL files are unusable, the election port cannot be opened, or a thread cannot be started.
-pub(crate) fn start(node: ServerNode, host: ServerHost, data: OwnData) -> Result<EnsembleDriver, StartError> {
+pub(crate) fn start(
+    mut node: ServerNode,
+    mut host: ServerHost,
+    mut data: OwnData,
+) -> Result<EnsembleDriver, StartError> {
     let shared = host.shared.clone();
     let config = &shared.config;
     if let Some(file) = &config.file {
         dynamic_files::begin(file, config)?;
+    }
+    if set_aside::if_asked(&mut node, &mut host)? {
+        let nothing = Recovered::default();
+        let recent = RecentHistory::new(nothing.last_zxid, config.ensemble.commit_log_count as usize);
+        data = own_data(&shared.storage.store, &nothing, recent)?;
     }
     let memory = shared.memory.shares;
     let recent = super::outside::within(memory, data.recent);
@@ -139,6 +151,7 @@ fn peer(config: &Config, data: OwnData) -> Peer {
         is_untrusted: !data.is_trustworthy,
     };
     Peer::new(config, data.own, data.recent)
+        .with_identity(data.identity, EnsembleId(random_seed()))
         .with_log()
         .with_sync_limits(SyncLimits {
             snapshots: ensemble.snapshot_syncs_max as usize,

@@ -11,7 +11,7 @@ use zebu_proto::quorum::{SnapshotPart, SnapshotStream};
 use zebu_proto::txn::TxnDigest;
 use zebu_recovery::restore;
 use zebu_store::sim_disk::SimDisk;
-use zebu_store::{Disk as _, Recovered, Sections, SnapshotDigest, Store, StoreError};
+use zebu_store::{Disk as _, Recovered, Replaced, Sections, SnapshotDigest, Store, StoreError};
 use zebu_tree::{Loader, Replayed, Settings, Tree};
 use zebu_zab::RecentHistory;
 
@@ -97,10 +97,10 @@ pub(crate) fn write_snapshot(store: &Store, dump: &Dump) -> Stored<()> {
     writer.finish(sections(dump)).map(|_| ())
 }
 
-pub(crate) fn write_snapshot_for(store: &Store, dump: &Dump) -> Stored<()> {
+pub(crate) fn write_snapshot_for(store: &Store, dump: &Dump, replaced: Replaced) -> Stored<()> {
     let mut writer = store.snapshot_writer(dump.zxid)?;
     writer.write(&dump.bytes)?;
-    writer.install(sections(dump)).map(|_| ())
+    writer.install_with(sections(dump), replaced).map(|_| ())
 }
 
 /// Loads the tree and the last zxid from disk, and fails if any stored digest does not match the tree. The check can be

@@ -10,11 +10,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use zebu_member::{Event, LearnerPort, LogLimit, MemberRole, Outside, Route};
+use zebu_member::{Event, LearnerPort, LogLimit, MemberRole, OldFiles, Outside, Route};
 use zebu_node::{
     Abandoned, ConnId, Expired, Host, LogBatch, Now, Progress, Replica, Room, Shortage, Stopped, WatchTable,
 };
-use zebu_proto::quorum::{ElectionMessage, LeaderMessage, LearnerMessage, QuorumConfig};
+use zebu_proto::quorum::{ElectionMessage, IdentityRecord, LeaderMessage, LearnerMessage, QuorumConfig};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_store::sim_disk::{Fault, SimDisk};
 use zebu_store::{EpochFile, LogRolls, LogWriter, Store, StoreError};
@@ -572,6 +572,18 @@ impl Outside for Machine {
         self.stored(saved)
     }
 
+    fn save_identity(&mut self, record: IdentityRecord) -> Result<(), Stopped> {
+        self.busy_ms += self.conditions.epoch_ms;
+        self.store.set_identity(record);
+        let saved = self.store.save_identity();
+        self.stored(saved)
+    }
+
+    fn save_identity_soon(&mut self, record: IdentityRecord) {
+        self.store.set_identity(record);
+        self.step(Step::SaveIdentity);
+    }
+
     fn release_files(&mut self) {
         self.log = None;
         self.unwritten_snapshot = None;
@@ -583,9 +595,9 @@ impl Outside for Machine {
         self.log = Some(self.store.log_writer(last));
     }
 
-    fn truncate_log(&mut self, last: Zxid) -> Result<(), Stopped> {
+    fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped> {
         self.take_time(15);
-        let cut = self.cut(last);
+        let cut = self.cut(last, old);
         self.stored(cut)
     }
 
@@ -597,11 +609,11 @@ impl Outside for Machine {
         Ok(recent)
     }
 
-    fn install_tree(&mut self, received: Dump) -> Result<(), Stopped> {
+    fn install_tree(&mut self, received: Dump, old: OldFiles) -> Result<(), Stopped> {
         self.step(Step::Installing(received.clone()));
         self.interrupt();
         self.take_time(15);
-        let installed = self.install(&received);
+        let installed = self.install(&received, old);
         self.stored(installed)?;
         self.is_trusted = true;
         self.step(Step::Installed);
@@ -741,6 +753,7 @@ impl Outside for Machine {
                     is_leader: self.role == MemberRole::Leader,
                 }
             }
+            Event::Refused(mismatch) => Step::Refused(mismatch),
             Event::Elected => Step::Elected,
             Event::HoldEnded(report) => Step::WritesRepeated(report.repeated_writes),
             Event::RoleOver { why } => Step::RoleOver(why),

@@ -10,7 +10,7 @@ use zebu_node::Divergence;
 use zebu_proto::client::FRAME_BYTES_MAX;
 use zebu_proto::quorum::{ConfigVersion, PacketType, QuorumConfig, QuorumPacket};
 use zebu_proto::{Epoch, Sid, Zxid};
-use zebu_zab::{LearnerId, LogRead, Proposal};
+use zebu_zab::{LearnerId, LogRead, Mismatch, Proposal};
 
 use super::files::Dump;
 
@@ -65,8 +65,11 @@ pub(crate) enum Step {
     Truncating(Zxid),
     Installing(Dump),
     Installed,
+    /// The identity is to be written in the background.
+    SaveIdentity,
     // Reports to the checker.
     Elected,
+    Refused(Mismatch),
     RoleOver(&'static str),
     WritesRepeated(usize),
     Proposed(Vec<Proposal>),

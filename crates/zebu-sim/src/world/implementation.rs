@@ -37,6 +37,8 @@ pub(super) struct Private {
     /// A real Java server ignores a torn write but leaves it on disk. To imitate this, the simulator trims these files
     /// before it starts a Java server, and restores them afterwards.
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
+    /// Whether a scenario has given the server the files of another history.
+    pub(super) has_other_history: bool,
     /// Whether an operator has deleted the newest log file by mistake.
     pub(super) has_lost_log: bool,
     /// A tree that the server has received from the leader but has not finished saving. Used for

@@ -86,6 +86,7 @@ impl World {
         };
         let found = self.choose_implementation(index);
         let kept = self.servers[index].kept.clone();
+        let fresh_id = self.fresh_id(index);
         let private = &mut self.servers[index].private;
         let hold_clients_ms = if private.is_java { 0 } else { member.hold_clients_ms };
         let setup = Setup {
@@ -101,6 +102,7 @@ impl World {
             bug: self.plan.bug,
             is_standalone: self.plan.is_standalone,
             is_java: private.is_java,
+            fresh_id,
             is_interrupted: self.plan.is_mixed,
             acknowledges_early: self.acknowledges_early,
             interrupted: private.interrupted.take_if(|_| !private.is_java),

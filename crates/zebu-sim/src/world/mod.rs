@@ -4,6 +4,7 @@ mod clients;
 mod election;
 mod faults;
 mod holding;
+mod identity;
 mod implementation;
 mod lasting;
 mod leases;
@@ -154,6 +155,8 @@ enum Event {
     Start(usize),
     Wake(Side),
     Flush(Side),
+    /// A process writes its identity in the background.
+    SaveIdentity(Side),
     Notify {
         from: usize,
         to: usize,
@@ -576,6 +579,7 @@ impl World {
             Event::Turn(side)
             | Event::Wake(side)
             | Event::Flush(side)
+            | Event::SaveIdentity(side)
             | Event::SendTree(side, _)
             | Event::ReadLog(side, ..)
             | Event::Lost(_, side)
@@ -596,6 +600,7 @@ impl World {
                 self.turn(side)
             }
             Event::Flush(side) => self.flush(side),
+            Event::SaveIdentity(side) => self.save_identity(side),
             Event::Notify { from, to, notification } => self.notify(from, to, &notification),
             Event::Unreachable { at, sid } => {
                 let side = self.side(at);

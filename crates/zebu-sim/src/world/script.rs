@@ -17,7 +17,7 @@ use super::*;
 /// Scenarios check all the same invariants as campaigns. Methods return the first violated invariant as a
 /// [`Violation`].
 pub struct Ensemble {
-    world: World,
+    pub(super) world: World,
     /// The index of each server's dedicated client, keyed by server index.
     clients: BTreeMap<usize, usize>,
     /// Election notifications saved for duplicate delivery, as `(sender, receiver, message)`.

@@ -224,6 +224,8 @@ impl World {
                 let delay = ms + self.random.between(1, 30);
                 self.at(delay, Event::ReadLog(side, read, limit));
             }
+            Step::SaveIdentity => self.save_identity_later(side, ms),
+            Step::Refused(mismatch) => return self.check_refusal(index, mismatch),
             step => return self.check(side, step),
         }
         Ok(())

@@ -4,6 +4,7 @@
 
 mod contact;
 mod disks;
+mod ensembles;
 mod history;
 mod holding;
 mod identity;

@@ -139,9 +139,17 @@ impl SnapshotWriter {
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn install(mut self, sections: Sections) -> Result<(), StoreError> {
+    pub fn install(self, sections: Sections) -> Result<(), StoreError> {
+        self.install_with(sections, crate::Replaced::Deleted)
+    }
+
+    /// Like [`SnapshotWriter::install`], but `replaced` says what becomes of the old files.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn install_with(mut self, sections: Sections, replaced: crate::Replaced) -> Result<(), StoreError> {
         self.complete(sections)?;
-        self.store.install(&self.temporary, self.zxid)?;
+        self.store.install(&self.temporary, self.zxid, replaced)?;
         self.unfinished = false;
         Ok(())
     }

@@ -15,6 +15,7 @@ mod newest_log;
 mod permissions;
 mod refill;
 mod round_trip;
+mod set_aside;
 mod support;
 mod tail;
 mod twin;

@@ -436,6 +436,11 @@ impl Leader {
             .filter_map(|learner| Some((learner.sid?, learner.is_observer)))
     }
 
+    /// The proposals that are not committed yet, oldest first.
+    pub(crate) fn outstanding(&self) -> impl Iterator<Item = &Proposal> {
+        self.outstanding.iter()
+    }
+
     /// Ends the leader role and returns the server's history, which now includes every proposal, committed or not.
     #[must_use]
     pub(crate) fn into_history(self) -> RecentHistory {

@@ -149,6 +149,7 @@ impl Peer {
         out.extend(notifications.into_iter().map(Effect::Notify));
         let Some(decision) = decision else { return };
         self.election.role_taken(now);
+        self.forget_role();
         let Role::Looking(history) = core::mem::replace(&mut self.role, Role::Settling(None)) else {
             unreachable!("only a server that looks for a leader decides on one");
         };

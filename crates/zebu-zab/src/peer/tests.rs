@@ -320,6 +320,7 @@ fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     let info = LeaderMessage::LeaderInfo {
         epoch,
         protocol_version,
+        testimony: None,
     };
     peer.receive_from_leader(info, None, now, &mut out);
     peer.receive_from_leader(LeaderMessage::Snap { zxid: tree }, None, now, &mut out);

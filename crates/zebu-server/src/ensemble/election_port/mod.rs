@@ -23,6 +23,7 @@ mod link;
 mod listener;
 mod mailbox;
 mod peer;
+mod probe;
 mod state;
 
 #[cfg(test)]

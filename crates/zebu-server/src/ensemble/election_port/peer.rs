@@ -3,6 +3,7 @@
 //! In this file, a peer is called "larger" if its server id is greater than this server's id.
 
 use std::collections::btree_map::Entry;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -288,11 +289,30 @@ impl PeerTask {
             let seen = names.sightings.of(places);
             let resolved = found.iter().flat_map(|(_, addresses)| addresses).flatten();
             let known: Vec<_> = resolved.chain(seen.iter().map(|(_, at)| at)).copied().collect();
-            tokio::select! {
-                connected = dial::connect_or(found, names.seen(places), prepare, &self.port.config.protection, timeouts) => {
-                    return connected.inspect(|at: &Dialled| names.sightings.reached(&at.place.host, at.address.ip()));
+            let mut doubted = names.sightings.doubted(places);
+            doubted.retain(|(_, at)| !known.contains(at));
+            let dialling = dial::connect_or(
+                found,
+                names.seen(places),
+                prepare,
+                &self.port.config.protection,
+                timeouts,
+            );
+            let mut dialling = pin!(dialling);
+            let mut probing = pin!(self.port.probe(self.sid, doubted));
+            // Ends without a result if a remembered address was shown to be the peer's.
+            let attempt = async {
+                tokio::select! {
+                    connected = &mut dialling => (connected.is_ok() || !probing.await).then_some(connected),
+                    is_shown = &mut probing => if is_shown { None } else { Some(dialling.await) },
                 }
-                () = names.sightings.moved(places, &known) => {}
+            };
+            let connected = tokio::select! {
+                connected = attempt => connected,
+                () = names.sightings.moved(places, &known) => None,
+            };
+            if let Some(connected) = connected {
+                return connected.inspect(|at: &Dialled| names.sightings.reached(&at.place.host, at.address.ip()));
             }
         }
     }
@@ -341,7 +361,15 @@ impl PeerTask {
         addresses
     }
 
+    /// Makes the next attempt check a remembered address first, unless the peer has called from it after `since`.
+    fn doubt_addresses(&self, since: Instant) {
+        let places = self.port.configured_addresses(self.sid);
+        self.port.config.names.sightings.doubt(&places, since.into_std());
+    }
+
     fn fail(&mut self, error: &str) {
+        // The attempt itself may have confirmed an address, so everything up to now is in doubt.
+        self.doubt_addresses(Instant::now());
         self.failures = self.failures.saturating_add(1);
         let sid = self.sid;
         if self.is_reachable == Some(false) {
@@ -392,6 +420,7 @@ impl PeerTask {
         let ended = self.exchange(&mut link, &mut is_worthwhile).await;
         let address = link.address;
         drop(link);
+        self.doubt_addresses(since);
         let now = Instant::now();
         let is_worthwhile = is_worthwhile || now - since >= WORTHWHILE;
         if is_worthwhile {

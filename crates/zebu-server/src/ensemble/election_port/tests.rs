@@ -54,6 +54,7 @@ fn frame(round: i64) -> Vec<u8> {
         },
         config: Some(&b"version=0"[..]),
         change: None,
+        identity: None,
     }
     .to_frame()
 }

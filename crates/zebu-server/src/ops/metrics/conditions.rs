@@ -87,6 +87,7 @@ type Check = fn(&Facts<'_>) -> Option<Condition>;
 
 /// All checks, with their names in the metric `condition`.
 const CHECKS: &[(&str, Check)] = &[
+    ("other_history", other_history),
     ("not_serving", not_serving),
     ("awaits_data", awaits_data),
     ("draining", draining),
@@ -134,6 +135,12 @@ pub(crate) fn append_lines(shared: &Shared, out: &mut String) {
 pub(crate) fn summary(shared: &Shared) -> Option<String> {
     let texts: Vec<String> = current(shared).iter().map(ToString::to_string).collect();
     (!texts.is_empty()).then(|| texts.join(". Also, "))
+}
+
+fn other_history(facts: &Facts<'_>) -> Option<Condition> {
+    let text = facts.shared.ensemble.leader_stats.refusal.lock().clone()?;
+    let remedy = "if its own data is the right one, stop the others first, and see quorum-loss.md";
+    Some(Severity::NotReady.because(text, remedy))
 }
 
 fn not_serving(facts: &Facts<'_>) -> Option<Condition> {

@@ -40,6 +40,8 @@ pub(crate) struct LeaderStats {
     pub(crate) master: AtomicI64,
     /// Number of times that this server's tree was found to differ from the leader's after applying a transaction.
     pub(crate) divergences: AtomicU64,
+    /// Why this server does not join the others, and what makes it. Valid in every role.
+    pub(crate) refusal: Mutex<Option<String>>,
 }
 
 /// Sizes of the last, smallest and largest proposal, in bytes; −1 before the first proposal. Source: `BufferStats`.
@@ -74,6 +76,7 @@ impl LeaderStats {
             proposals: Mutex::new(Sizes::NONE),
             master: AtomicI64::new(-1),
             divergences: AtomicU64::new(0),
+            refusal: Mutex::new(None),
         }
     }
 

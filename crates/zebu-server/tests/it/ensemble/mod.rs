@@ -4,6 +4,7 @@ mod catching_up;
 mod full_disk;
 mod holding;
 mod hostile;
+mod identity;
 mod local;
 mod measurements;
 pub(crate) mod members;

@@ -47,3 +47,44 @@ async fn callers_of_another_ensemble_or_without_the_required_login_leave_no_addr
         assert_eq!(seen.len(), usize::from(is_seen), "{host} {needs_login}");
     }
 }
+
+/// Starts server 2 with a remembered address of server 1, and answers its question there with a list in which server 1
+/// has this host. Returns the listener at that address.
+async fn answer_probe(plan: &mut Plan, host: &str) -> (Server, HostPort, TcpListener) {
+    let (old, remembered) = (zebu_testkit::ports::refusing(), own_ip());
+    let listener = TcpListener::bind((remembered, old.port())).unwrap();
+    let (server, place) = start(plan, old);
+    let sightings = &plan.config.names.sightings;
+    sightings.record(&place.host, remembered.into());
+    sightings.doubt(std::slice::from_ref(&place), std::time::Instant::now());
+    server.port.send(Sid(1), frame(1));
+    let (listener, mut socket) = accept(listener).await;
+    reads(&mut socket, &greeting(i64::MAX - 3, &server.address.to_string())).await;
+    let (vote, list) = (frame(1), format!("server.1={host}:1:{}\nversion=0", place.port));
+    let answer = ElectionMessage {
+        config: Some(list.as_bytes()),
+        ..ElectionMessage::decode(&vote[4..]).unwrap()
+    };
+    socket.write_all(&answer.to_frame()).await.unwrap();
+    let _ = patient("the end of the probe", socket.read_to_end(&mut Vec::new())).await;
+    (server, place, listener)
+}
+
+#[tokio::test]
+async fn a_remembered_address_is_used_once_its_server_has_listed_the_member() {
+    let (server, _, listener) = answer_probe(&mut Plan::new(2), "zk1").await;
+    let (_listener, mut socket) = accept(listener).await;
+    reads(&mut socket, &greeting(2, &server.address.to_string())).await;
+    reads(&mut socket, &frame(1)).await;
+}
+
+#[tokio::test]
+async fn a_remembered_address_is_forgotten_if_another_ensemble_has_it() {
+    let mut plan = Plan::new(2);
+    let (mut server, place, listener) = answer_probe(&mut plan, "other1").await;
+    server.becomes(false, 1).await;
+    let (sightings, places) = (&plan.config.names.sightings, [place]);
+    assert!(sightings.of(&places).is_empty() && sightings.doubted(&places).is_empty());
+    listener.set_nonblocking(true).unwrap();
+    assert!(listener.accept().is_err(), "it was called as a member");
+}

@@ -1,0 +1,44 @@
+//! Carries out what `zebu-zab` decides about the ensemble's identity.
+
+use zebu_node::{Loss, Stopped};
+use zebu_proto::Sid;
+use zebu_proto::quorum::ElectionMessage;
+use zebu_zab::IdentityEffect;
+
+use crate::member::Member;
+use crate::outside::{Event, MemberRole, OldFiles, Outside};
+
+impl<O: Outside> Member<O> {
+    /// Returns whether the vote and the lists in a notification may be used.
+    pub(crate) fn admits<T>(&mut self, out: &mut O, from: Sid, message: &ElectionMessage<T>) -> Result<bool, Stopped> {
+        let mut is_admitted = true;
+        self.ask_peer(out, |peer, now, effects| {
+            is_admitted = peer.admits(from, &message.notification, message.identity, now, effects);
+        })?;
+        Ok(is_admitted)
+    }
+
+    pub(crate) fn keep_identity(&mut self, out: &mut O, effect: IdentityEffect) -> Result<(), Stopped> {
+        match effect {
+            IdentityEffect::Save(record) => return out.save_identity(record),
+            IdentityEffect::SaveSoon(record) => out.save_identity_soon(record),
+            IdentityEffect::Refused(mismatch) => {
+                // Held clients wait in vain, and read-only clients would see the data of another ensemble.
+                if self.role == MemberRole::ReadOnly {
+                    self.stop_serving(out);
+                }
+                self.end_hold(out, Loss::NotServing);
+                out.note(Event::Refused(mismatch));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns what becomes of the files that the leader's history replaces.
+    pub(crate) fn old_files(&self) -> OldFiles {
+        match self.peer.must_keep_files() {
+            true => OldFiles::Keep,
+            false => OldFiles::Delete,
+        }
+    }
+}

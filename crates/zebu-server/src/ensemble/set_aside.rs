@@ -1,0 +1,66 @@
+//! What a member says when the others have another history, and how its operator makes it join them (`setAsideData`).
+
+use zebu_node::Host as _;
+use zebu_proto::Zxid;
+use zebu_store::StoreError;
+use zebu_tree::Tree;
+use zebu_zab::Mismatch;
+
+use crate::node::host::ServerHost;
+use crate::state::events::ServerNode;
+use crate::state::leftovers;
+use crate::state::shared::Shared;
+
+const LOG_TARGET: &str = "zebu_server::ensemble::set_aside";
+
+/// Names the data that this server has now. The setting must name it, so that it does no harm if it is left in
+/// `zoo.cfg`, or reaches the other members.
+fn label(shared: &Shared) -> String {
+    let replica = shared.replica.read();
+    format!("{:x}-{:x}", replica.tree().last_zxid().0, replica.tree().digest())
+}
+
+pub(super) fn describe(mismatch: Mismatch) -> String {
+    match mismatch {
+        Mismatch::OtherEnsemble => "their data belongs to another ensemble than this server's".to_owned(),
+        Mismatch::OtherTransaction(zxid) => format!("their transaction {zxid} differs from this server's"),
+        Mismatch::Lacks(zxid) => format!("they lack this server's transaction {zxid}"),
+    }
+}
+
+/// Logs that this server does not join the others, and makes it a condition until the server serves again.
+pub(super) fn report(shared: &Shared, why: &str) {
+    let text = format!(
+        "this server keeps its data and does not join the other servers, because {why}; to put its data aside and \
+         take theirs, restart it with setAsideData={} in zoo.cfg",
+        label(shared)
+    );
+    tracing::error!(target: LOG_TARGET, "{text}; if its own data is the right one, stop the others first, and see quorum-loss.md");
+    *shared.ensemble.leader_stats.refusal.lock() = Some(text);
+}
+
+/// Puts the data of a starting member aside if `setAsideData` names it, and returns whether it did.
+///
+/// # Errors
+/// If the disk fails.
+pub(super) fn if_asked(node: &mut ServerNode, host: &mut ServerHost) -> Result<bool, StoreError> {
+    let shared = host.shared.clone();
+    let Some(asked) = &shared.config.set_aside_data else {
+        return Ok(false);
+    };
+    if *asked != label(&shared) {
+        tracing::info!(target: LOG_TARGET, "setAsideData names other data than this server has, and can be removed");
+        return Ok(false);
+    }
+    let store = &shared.storage.store;
+    host.snapshots.abandon();
+    host.log.replace(None);
+    let folder = store.set_aside(asked)?;
+    tracing::warn!(target: LOG_TARGET, folder = %folder.display(), "put the data aside (setAsideData); this server does not vote until a leader has sent its data");
+    let settings = shared.replica.read().tree().settings().clone();
+    leftovers::free(&shared, shared.replica.replace_tree(Tree::new(settings)));
+    host.read(|replica, _| node.replaced(replica, false));
+    node.log_ends_with(Zxid::ZERO);
+    host.log.replace(Some(store.log_writer(Zxid::ZERO)));
+    Ok(true)
+}

@@ -1,0 +1,97 @@
+//! The identity of the ensemble. No member may refuse the others, unless a scenario has given it another history.
+
+use std::path::Path;
+
+use zebu_proto::quorum::{EnsembleId, EnsembleIdentity};
+use zebu_store::Disk as _;
+use zebu_zab::Mismatch;
+
+use super::*;
+use crate::java;
+use crate::server::copy_of;
+
+/// How long a write in the background waits, in virtual milliseconds. A crash in this time loses it.
+const SAVE_DELAY_MS: u64 = 40;
+
+impl World {
+    /// Returns an id for a process that starts now, or `None` if its release has no identities.
+    pub(super) fn fresh_id(&self, index: usize) -> Option<EnsembleId> {
+        let server = &self.servers[index];
+        let has_identity = !server.private.is_java && !server.is_earlier_release;
+        has_identity.then(|| EnsembleId(self.random.clone().next()))
+    }
+
+    pub(super) fn save_identity_later(&mut self, side: Side, ms: u64) {
+        self.at(ms + SAVE_DELAY_MS, Event::SaveIdentity(side));
+    }
+
+    pub(super) fn save_identity(&mut self, side: Side) -> Outcome<()> {
+        let saved = self
+            .process_of(side)
+            .map(|process| process.machine.store.save_identity());
+        saved.unwrap_or(Ok(())).or_else(|error| self.died(side, &error))
+    }
+
+    pub(super) fn check_refusal(&self, index: usize, mismatch: Mismatch) -> Outcome<()> {
+        let Server { sid, private, .. } = &self.servers[index];
+        match private.has_other_history {
+            true => Ok(()),
+            false => Err(self.violation(format!("server {sid} refuses its own ensemble: {mismatch:?}"))),
+        }
+    }
+}
+
+impl Ensemble {
+    /// Stops a server, and gives it a copy of the files that its namesake has in another ensemble.
+    pub fn give_files_from(&mut self, index: usize, other: &Self) {
+        self.world.wipe(index);
+        let server = &mut self.world.servers[index];
+        server.disk = copy_of(&other.world.servers[index].disk, 0);
+        server.private.has_other_history = true;
+    }
+
+    /// Deletes the identity of a stopped server, as if only Java or an earlier release had ever run there.
+    pub fn delete_identity(&mut self, index: usize) {
+        let file = Path::new(java::DIR).join("zebu.ensemble");
+        self.world.servers[index].disk.damage(&file, Vec::clear);
+    }
+
+    /// Deletes the old logs and snapshots of a running server.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn purge(&mut self, index: usize) -> Result<(), Violation> {
+        let side = self.world.side(index);
+        let purged = self
+            .world
+            .process_of(side)
+            .map(|process| process.machine.store.purge(1));
+        purged
+            .transpose()
+            .map(|_| ())
+            .or_else(|error| self.world.died(side, &error))
+    }
+
+    /// Returns the identity that a running server shows to the others.
+    #[must_use]
+    pub fn identity(&self, index: usize) -> Option<EnsembleIdentity> {
+        let process = self.world.servers[index].process.as_ref()?;
+        process.driver.member().peer().identity()
+    }
+
+    /// Returns why a running server does not join the others.
+    #[must_use]
+    pub fn refusal(&self, index: usize) -> Option<Mismatch> {
+        let process = self.world.servers[index].process.as_ref()?;
+        process.driver.member().peer().refusal()
+    }
+
+    /// Returns the contents of a server's logs and snapshots, including those that are out of use.
+    #[must_use]
+    pub fn data_files(&self, index: usize) -> BTreeSet<Vec<u8>> {
+        let (disk, dir) = (&self.world.servers[index].disk, Path::new(java::DIR));
+        let entries = disk.entries(dir).unwrap_or_default().into_iter();
+        let data = entries.filter(|entry| entry.name.contains("log.") || entry.name.contains("snapshot."));
+        data.filter_map(|entry| disk.contents(&dir.join(entry.name))).collect()
+    }
+}

@@ -1,0 +1,255 @@
+//! Scenarios with the identity of an ensemble: two histories meet, and one history gets two identities.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use zebu_sim::{Bug, Ensemble, Plan, Violation};
+use zebu_store::sim_disk::Fault;
+use zebu_zab::Mismatch;
+
+use crate::{plan, with_seeds, write};
+
+type Outcome = Result<(), Violation>;
+
+/// Checks that a scenario passes, and that it fails with `bug` for one of the same seeds.
+fn needs_rule(voters: usize, bug: Bug, scenario: impl Fn(u64, Plan) -> Outcome) {
+    with_seeds(|seed| scenario(seed, plan(voters)));
+    let faulty = Plan {
+        bug: Some(bug),
+        ..plan(voters)
+    };
+    let fails = |seed| !matches!(catch_unwind(AssertUnwindSafe(|| scenario(seed, faulty))), Ok(Ok(())));
+    assert!((0..8).any(fails), "{bug:?} is not found");
+}
+
+/// Returns an ensemble that has had this many further elections, and writes after each of them.
+fn aged(seed: u64, plan: Plan, elections: usize, writes: usize) -> Result<Ensemble, Violation> {
+    let mut ensemble = Ensemble::serving(seed, plan)?;
+    for election in 0..=elections {
+        let leader = ensemble.leader()?;
+        write(&mut ensemble, leader, writes)?;
+        ensemble.run_for(300)?;
+        if election < elections {
+            ensemble.crash(leader, false);
+            ensemble.leader()?;
+            ensemble.start(leader)?;
+            ensemble.run_for(1000)?;
+        }
+    }
+    Ok(ensemble)
+}
+
+/// Starts server 0, and checks that it stays out with its files, also while the others elect a leader.
+fn stays_out(ensemble: &mut Ensemble) -> Result<Option<Mismatch>, Violation> {
+    let files = ensemble.data_files(0);
+    ensemble.leader()?;
+    ensemble.run_for(500)?;
+    ensemble.start(0)?;
+    ensemble.run_for(3000)?;
+    let refusal = ensemble.refusal(0);
+    let leader = ensemble.leader()?;
+    ensemble.crash(leader, false);
+    ensemble.run_for(1000)?;
+    ensemble.start(leader)?;
+    let leader = ensemble.leader()?;
+    write(ensemble, leader, 3)?;
+    ensemble.run_for(12_000)?;
+    assert!(ensemble.serves(1) && ensemble.serves(2) && !ensemble.serves(0));
+    assert_eq!(ensemble.data_files(0), files);
+    Ok(refusal)
+}
+
+#[test]
+fn a_member_of_another_ensemble_stays_out_whether_it_is_behind_or_ahead() {
+    for (own_elections, elections, writes) in [(0, 0, 1), (0, 0, 30), (2, 0, 5), (0, 3, 5)] {
+        with_seeds(|seed| {
+            let mut ensemble = aged(seed, plan(3), own_elections, 5)?;
+            ensemble.give_files_from(0, &aged(seed + 100, plan(3), elections, writes)?);
+            assert_eq!(stays_out(&mut ensemble)?, Some(Mismatch::OtherEnsemble));
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn votes_from_another_ensemble_do_not_count() {
+    needs_rule(3, Bug::ForeignVotesCounted, |seed, plan| {
+        let mut ensemble = aged(seed, plan, 0, 5)?;
+        ensemble.give_files_from(0, &aged(seed + 100, plan, 2, 5)?);
+        ensemble.crash(1, false);
+        ensemble.start(0)?;
+        for _ in 0..2000 {
+            ensemble.run_for(2)?;
+            assert!(!ensemble.is_elected(0));
+        }
+        assert_eq!(ensemble.refusal(0), None, "one server is no proof against this one");
+        Ok(())
+    });
+}
+
+#[test]
+fn another_history_without_identity_is_recognized_by_its_transactions() {
+    needs_rule(3, Bug::OtherHistoryFollowed, |seed, plan| {
+        let mut ensemble = aged(seed, plan, 0, 5)?;
+        let mut other = aged(seed + 100, plan, 0, 4)?;
+        other.crash(0, false);
+        ensemble.give_files_from(0, &other);
+        ensemble.delete_identity(0);
+        ensemble.leader()?;
+        let files = ensemble.data_files(0);
+        ensemble.start(0)?;
+        ensemble.run_for(12_000)?;
+        assert!(matches!(ensemble.refusal(0), Some(Mismatch::OtherTransaction(_))));
+        assert!(ensemble.serves(1) && ensemble.serves(2) && !ensemble.serves(0));
+        assert_eq!(ensemble.data_files(0), files);
+        Ok(())
+    });
+}
+
+/// The same seed gives the same ensemble, so `later` is this one at a time from which two servers were set back.
+#[test]
+fn a_member_stays_out_if_the_others_were_set_back() {
+    with_seeds(|seed| {
+        let mut later = aged(seed, plan(3), 0, 5)?;
+        let leader = later.leader()?;
+        write(&mut later, leader, 20)?;
+        later.run_for(6000)?;
+        let mut ensemble = aged(seed, plan(3), 0, 5)?;
+        assert_eq!(ensemble.identity(0), later.identity(0));
+        ensemble.give_files_from(0, &later);
+        for index in [1, 2] {
+            ensemble.crash(index, false);
+        }
+        for index in [1, 2] {
+            ensemble.start(index)?;
+        }
+        let leader = ensemble.leader()?;
+        write(&mut ensemble, leader, 20)?;
+        ensemble.start(0)?;
+        ensemble.run_for(3000)?;
+        assert!(matches!(ensemble.refusal(0), Some(Mismatch::Lacks(_))) && !ensemble.serves(0));
+        Ok(())
+    });
+}
+
+/// Lets three of five servers run Java, and server 0 join them with another history. Server 1 is down meanwhile.
+fn joins_java(seed: u64, plan: Plan) -> Result<Ensemble, Violation> {
+    let mut ensemble = aged(seed, plan, 2, 20)?;
+    ensemble.give_files_from(0, &aged(seed + 100, plan, 0, 1)?);
+    (1..5).for_each(|index| ensemble.crash(index, false));
+    (2..5).try_for_each(|index| ensemble.start_java(index))?;
+    let leader = ensemble.leader()?;
+    // The Java leader has no log that it could send instead of its tree.
+    ensemble.snapshot(leader)?;
+    ensemble.purge(leader)?;
+    let files = ensemble.data_files(0);
+    ensemble.start(0)?;
+    ensemble.run_for(3000)?;
+    assert!(ensemble.serves(0));
+    assert!(ensemble.data_files(0).is_superset(&files));
+    Ok(ensemble)
+}
+
+#[test]
+fn under_a_java_leader_no_file_is_deleted() {
+    needs_rule(5, Bug::UnknownHistoryDeleted, |seed, plan| {
+        joins_java(seed, plan).map(|_| ())
+    });
+}
+
+#[test]
+fn a_history_from_a_java_leader_does_not_keep_the_former_identity() {
+    needs_rule(5, Bug::IdentityKeptUnderJava, |seed, plan| {
+        let mut ensemble = joins_java(seed, plan)?;
+        // The quorum now needs servers 0 and 1.
+        ensemble.remove(3);
+        ensemble.remove(4);
+        ensemble.start(1)?;
+        ensemble.run_for(6000)?;
+        assert!((0..3).all(|index| ensemble.serves(index)));
+        Ok(())
+    });
+}
+
+/// Two zebu servers lead in turn, each with only a Java follower, and never meet until the end.
+#[test]
+fn two_identities_of_one_history_converge() {
+    needs_rule(3, Bug::IdentityFirmEarly, |seed, plan| {
+        let mut ensemble = aged(seed, plan, 0, 5)?;
+        for index in 0..3 {
+            ensemble.crash(index, false);
+            ensemble.delete_identity(index);
+        }
+        let mut ids = Vec::new();
+        for zebu in [2, 1] {
+            // Both get the same history, so that the higher id wins.
+            ensemble.start_java(0)?;
+            ensemble.start_java(zebu)?;
+            ensemble.run_for(3000)?;
+            ensemble.crash(0, false);
+            ensemble.crash(zebu, false);
+            ensemble.start(zebu)?;
+            ensemble.start_java(0)?;
+            assert_eq!(ensemble.leader()?, zebu);
+            write(&mut ensemble, zebu, 3)?;
+            ensemble.run_for(1000)?;
+            ids.push(ensemble.identity(zebu).unwrap().id);
+            ensemble.crash(0, false);
+            ensemble.crash(zebu, false);
+        }
+        assert_ne!(ids[0], ids[1]);
+        converges(&mut ensemble)
+    });
+}
+
+/// Starts all servers, and checks that they end up with one firm identity.
+fn converges(ensemble: &mut Ensemble) -> Outcome {
+    ensemble.recover()?;
+    let leader = ensemble.leader()?;
+    write(ensemble, leader, 1)?;
+    ensemble.run_for(1000)?;
+    let identity = ensemble.identity(leader).unwrap();
+    assert!(identity.is_firm());
+    for index in 0..3 {
+        let own = ensemble.identity(index).unwrap();
+        assert!(own.id == identity.id && own.is_firm(), "{index}: {own:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_power_failure_while_the_identity_is_made_locks_nobody_out() {
+    for victim in [1, 2] {
+        for operation in 0..60 {
+            let run = || {
+                let mut ensemble = Ensemble::new(operation, plan(3));
+                (1..3).try_for_each(|index| ensemble.start(index))?;
+                ensemble.fail_disk(victim, operation, Fault::Crash);
+                for _ in 0..10 {
+                    write(&mut ensemble, 2, 1)?;
+                    ensemble.run_for(60)?;
+                }
+                ensemble.crash(3 - victim, true);
+                converges(&mut ensemble)
+            };
+            run().unwrap_or_else(|violation| panic!("server {victim}, operation {operation}: {violation}"));
+        }
+    }
+}
+
+#[test]
+fn the_identity_survives_restarts_and_a_time_with_java() {
+    with_seeds(|seed| {
+        let mut ensemble = aged(seed, plan(3), 0, 5)?;
+        let id = ensemble.identity(0).unwrap().id;
+        (0..3).for_each(|index| ensemble.crash(index, false));
+        (0..3).try_for_each(|index| ensemble.start_java(index))?;
+        ensemble.run_for(3000)?;
+        ensemble.crash(0, false);
+        ensemble.start(0)?;
+        assert!(!ensemble.identity(0).unwrap().is_firm());
+        (1..3).for_each(|index| ensemble.crash(index, false));
+        converges(&mut ensemble)?;
+        assert_eq!(ensemble.identity(0).unwrap().id, id);
+        Ok(())
+    });
+}

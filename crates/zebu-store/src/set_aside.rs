@@ -1,0 +1,169 @@
+//! Takes logs and snapshots out of use without deleting them.
+//!
+//! | name | made when | deleted |
+//! |---|---|---|
+//! | `replaced-<n>.<name>` | a leader's history replaces files that it may not contain | by a purge, when Java would delete `<name>` |
+//! | the folder `set-aside-<label>` | an operator gives up the data of a member | never |
+
+use std::path::{Path, PathBuf};
+
+use zebu_proto::Zxid;
+
+use crate::layout::{self, IDENTITY_FILE, NEWEST_LOG_FILE};
+use crate::store::Shared;
+use crate::{EpochFile, Store, StoreError};
+
+const REPLACED_PREFIX: &str = "replaced-";
+
+/// What becomes of the files that a leader's history replaces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replaced {
+    /// They are deleted.
+    Deleted,
+    /// Those that Java ZooKeeper would keep are renamed, so that no server loads them.
+    Kept,
+}
+
+/// Where replaced files go: the prefix of their new names, or `None` if they are deleted.
+pub(crate) struct Disposal(Option<String>);
+
+impl Disposal {
+    pub(crate) const DELETE: Self = Self(None);
+}
+
+/// Returns the number and the former name of a replaced file.
+fn parse_replaced(name: &str) -> Option<(u32, &str)> {
+    let (number, former) = name.strip_prefix(REPLACED_PREFIX)?.split_once('.')?;
+    Some((number.parse().ok()?, former))
+}
+
+impl Shared {
+    /// Chooses a prefix that no file has yet. Files of different histories can have the same name.
+    pub(crate) fn disposal(&self, replaced: Replaced) -> Result<Disposal, StoreError> {
+        if replaced == Replaced::Deleted {
+            return Ok(Disposal::DELETE);
+        }
+        let mut last = 0;
+        for dir in [&self.snapshot_dir, &self.log_dir] {
+            let entries = self
+                .disk
+                .entries(dir)
+                .map_err(|error| StoreError::io("list", dir, error))?;
+            let numbers = entries.iter().filter_map(|entry| parse_replaced(&entry.name));
+            last = numbers.fold(last, |last, (number, _)| last.max(number));
+        }
+        Ok(Disposal(Some(format!("{REPLACED_PREFIX}{}.", u64::from(last) + 1))))
+    }
+
+    /// Like [`Shared::remove_in_order`], but renames the files if they are to be kept.
+    pub(crate) fn dispose(
+        &self,
+        disposal: &Disposal,
+        dir: &Path,
+        paths: impl IntoIterator<Item = PathBuf>,
+    ) -> Result<(), StoreError> {
+        let Some(prefix) = &disposal.0 else {
+            return self.remove_in_order(dir, paths);
+        };
+        self.move_in_order(dir, paths, dir, prefix)
+    }
+
+    /// Copies a snapshot that is about to be overwritten to the name that [`Shared::dispose`] would give it. It cannot
+    /// be renamed, because a crash before the arrival of its successor would leave the log without a snapshot.
+    pub(crate) fn keep_copy(&self, disposal: &Disposal, path: &Path) -> Result<(), StoreError> {
+        let Some(prefix) = &disposal.0 else { return Ok(()) };
+        let copy = || {
+            if !self.disk.exists(path)? {
+                return Ok(());
+            }
+            let from = self.disk.open(path)?;
+            let to = self.disk.create(&moved(path, &self.snapshot_dir, prefix))?;
+            let (mut buffer, mut offset) = (vec![0; 1 << 16], 0);
+            loop {
+                match from.read_at(&mut buffer, offset)? {
+                    0 => return to.sync_all(),
+                    count => {
+                        to.write_at(&buffer[..count], offset)?;
+                        offset += count as u64;
+                    }
+                }
+            }
+        };
+        copy().map_err(|error| StoreError::io("copy", path, error))
+    }
+
+    /// Moves files from `dir` to `target`. Each move is durable before the next begins. A missing file is no error.
+    fn move_in_order(
+        &self,
+        dir: &Path,
+        paths: impl IntoIterator<Item = PathBuf>,
+        target: &Path,
+        prefix: &str,
+    ) -> Result<(), StoreError> {
+        for path in paths {
+            match self.disk.rename(&path, &moved(&path, target, prefix)) {
+                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                renamed => renamed.map_err(|error| StoreError::io("rename", &path, error))?,
+            }
+            if target != dir {
+                self.sync_dir(target)?;
+            }
+            self.sync_dir(dir)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the replaced files in `dir`, with their lengths, that a purge deletes if it keeps the snapshots from
+    /// `oldest` on. Like Java, it keeps the last log that begins at or before `oldest`.
+    pub(crate) fn purgeable(&self, dir: &Path, oldest: Zxid) -> Result<Vec<(PathBuf, u64)>, StoreError> {
+        let logs = layout::list_logs(&*self.disk, &self.log_dir)?;
+        let needed = logs.iter().map(|log| log.first).rfind(|first| *first <= oldest);
+        let is_old = |former: &str| match layout::parse_log_name(former) {
+            Some(first) => Some(first) < needed,
+            None => layout::parse_snapshot_name(former).is_some_and(|(zxid, _)| zxid < oldest),
+        };
+        let entries = self
+            .disk
+            .entries(dir)
+            .map_err(|error| StoreError::io("list", dir, error))?;
+        let old = entries
+            .into_iter()
+            .filter(|entry| parse_replaced(&entry.name).is_some_and(|(_, former)| is_old(former)));
+        Ok(old.map(|entry| (dir.join(entry.name), entry.len)).collect())
+    }
+}
+
+fn moved(path: &Path, target: &Path, prefix: &str) -> PathBuf {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    target.join(format!("{prefix}{name}"))
+}
+
+impl Store {
+    /// Moves the whole history, the epochs and the identity into a new folder in each `version-2`. Returns the folder
+    /// with the snapshots. Must not be called while a [`crate::LogWriter`] exists.
+    ///
+    /// The epochs go first, and then the history from its end. After a crash, the server therefore claims no more than
+    /// it still has.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn set_aside(&self, label: &str) -> Result<PathBuf, StoreError> {
+        let shared = self.shared();
+        let (data_dir, log_dir) = (&shared.snapshot_dir, &shared.log_dir);
+        let [data, log] = [data_dir, log_dir].map(|dir| dir.join(format!("set-aside-{label}")));
+        for (dir, folder) in [(data_dir, &data), (log_dir, &log)] {
+            let created = shared.disk.create_dir_all(folder);
+            created.map_err(|error| StoreError::io("create", folder, error))?;
+            shared.sync_dir(dir)?;
+        }
+        shared.expect_no_log(Zxid::ZERO)?;
+        let small = [EpochFile::Current.name(), EpochFile::Accepted.name(), IDENTITY_FILE];
+        shared.move_in_order(data_dir, small.map(|name| data_dir.join(name)), &data, "")?;
+        shared.identity.forget();
+        let logs = self.logs()?.into_iter().rev().map(|log| log.path);
+        shared.move_in_order(log_dir, logs.chain([log_dir.join(NEWEST_LOG_FILE)]), &log, "")?;
+        let snapshots = self.snapshots()?.into_iter().map(|snapshot| snapshot.path);
+        shared.move_in_order(data_dir, snapshots, &data, "")?;
+        Ok(data)
+    }
+}

@@ -1,0 +1,259 @@
+//! Compares the history of a learner with that of its leader, before the learner accepts anything.
+//!
+//! Zxids alone cannot show that two histories differ: an ensemble that begins anew uses the same ones again. The leader
+//! therefore sends a [`Testimony`]. A learner refuses only on proof, because it then stays out until an operator acts.
+
+use zebu_proto::quorum::{CommitMark, EnsembleIdentity, Firmness, Testimony};
+use zebu_proto::{Epoch, Zxid};
+
+use crate::history::{Proposal, RecentHistory};
+
+/// Length of the session, cxid, zxid and time with which each transaction begins. Servers of different releases may
+/// encode the rest differently.
+const HEADER_BYTES: usize = 28;
+
+/// Why a server does not join the leader that the others follow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mismatch {
+    /// Both sides have a firm identity, and the two differ.
+    OtherEnsemble,
+    /// The leader has another transaction with the same zxid.
+    OtherTransaction(Zxid),
+    /// The leader lacks this transaction, which cannot be an uncommitted one of its own history.
+    Lacks(Zxid),
+}
+
+/// What a learner concludes from a [`Testimony`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The leader has all of the learner's history, so the learner's files may be deleted.
+    Contained,
+    /// The learner does as the leader says, but keeps the files that a tree replaces.
+    Unknown,
+    /// Like `Unknown`, and the learner needs the whole tree, because transactions might continue another history.
+    Doubtful,
+    /// The learner must not join.
+    Foreign(Mismatch),
+}
+
+/// Returns whether a server with the identity `own` knows that `other` belongs to another history.
+///
+/// Two firm identities of one history exist only if the voters have forgotten the first while its holder was away, and
+/// have agreed on a second. That needs all voters, so the holder is an observer. The second is never `Founded`.
+pub(crate) fn is_foreign(own: Option<EnsembleIdentity>, is_observer: bool, other: Option<EnsembleIdentity>) -> bool {
+    let (Some(own), Some(other)) = (own, other) else {
+        return false;
+    };
+    own.id != other.id && own.is_firm() && other.is_firm() && (!is_observer || other.firmness == Firmness::Founded)
+}
+
+/// Returns the transaction in `entries` with the highest zxid that is not after `zxid`.
+pub(crate) fn nearest<'a>(entries: impl Iterator<Item = &'a Proposal>, zxid: Zxid) -> Option<&'a Proposal> {
+    entries.take_while(|entry| entry.zxid <= zxid).last()
+}
+
+/// Returns the FNV-1a hash of a transaction's header.
+pub(crate) fn checksum(proposal: &Proposal) -> u32 {
+    let header = proposal.txn.iter().take(HEADER_BYTES);
+    header.fold(0x811c_9dc5, |sum, byte| {
+        (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
+    })
+}
+
+/// What a learner knows about its own history.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct OwnSide<'a> {
+    pub(crate) identity: Option<EnsembleIdentity>,
+    pub(crate) is_observer: bool,
+    pub(crate) committed: Option<CommitMark>,
+    pub(crate) history: &'a RecentHistory,
+}
+
+impl OwnSide<'_> {
+    /// Judges the testimony of the leader of `epoch`, which must not be below the learner's accepted epoch.
+    pub(crate) fn judge(&self, epoch: Epoch, testimony: &Testimony) -> Verdict {
+        let last = self.history.last();
+        if last == Zxid::ZERO {
+            return Verdict::Contained;
+        }
+        if let Some(mismatch) = self.mismatch(epoch, testimony) {
+            return Verdict::Foreign(mismatch);
+        }
+        let (own, leaders) = (self.identity.filter(|own| own.is_firm()), testimony.identity);
+        let is_same = own.is_some_and(|own| own.id == leaders.id);
+        match testimony.nearest {
+            Some(nearest) if nearest < last => Verdict::Unknown,
+            _ if is_same || self.is_same_transaction(testimony) == Some(true) => Verdict::Contained,
+            // Without any firm identity, servers are just leaving Java or an earlier release. They trust zxids, as before.
+            None if own.is_some() || leaders.is_firm() => Verdict::Doubtful,
+            Some(_) | None => Verdict::Unknown,
+        }
+    }
+
+    fn mismatch(&self, epoch: Epoch, testimony: &Testimony) -> Option<Mismatch> {
+        if is_foreign(self.identity, self.is_observer, Some(testimony.identity)) {
+            return Some(Mismatch::OtherEnsemble);
+        }
+        // Only a standalone server writes in epoch 0, and it commits all that it logs.
+        let last = self.history.last();
+        let is_standalones = last.epoch() == Epoch(0);
+        if is_standalones && testimony.identity.firmness == Firmness::Founded {
+            return Some(Mismatch::Lacks(last));
+        }
+        let nearest = testimony.nearest?;
+        if self.is_same_transaction(testimony) == Some(false) {
+            return Some(Mismatch::OtherTransaction(nearest));
+        }
+        // A firm identity has a committed transaction, even if this server has not noted which one.
+        let is_firm = self.identity.is_some_and(EnsembleIdentity::is_firm);
+        if is_firm && nearest == Zxid::ZERO && epoch < testimony.complete_before {
+            return Some(Mismatch::Lacks(last));
+        }
+        // A zxid with the counter 0 names no transaction.
+        let is_lacking = |mark: &CommitMark| {
+            (nearest < mark.zxid && mark.zxid <= last && mark.zxid.counter() != 0)
+                && mark.epoch < testimony.complete_before
+        };
+        // A leader also has every proposal of its own epoch.
+        let whole = (is_standalones || last.epoch() == epoch).then_some(CommitMark {
+            zxid: last,
+            epoch: last.epoch(),
+        });
+        // No leader proposes before the history of all earlier epochs is committed.
+        let earlier = (last.counter() != 0).then(|| CommitMark {
+            zxid: self.history.last_until(Zxid::epoch_start(last.epoch())),
+            epoch: last.epoch(),
+        });
+        let earlier = earlier.filter(|mark| mark.zxid.epoch() < mark.epoch);
+        let lacking = [self.committed, whole, earlier].into_iter().flatten().find(is_lacking);
+        lacking.map(|mark| Mismatch::Lacks(mark.zxid))
+    }
+
+    /// Returns `None` unless both sides have the transaction `testimony.nearest` in memory.
+    fn is_same_transaction(&self, testimony: &Testimony) -> Option<bool> {
+        let (zxid, leaders) = (testimony.nearest?, testimony.checksum?);
+        let own = nearest(self.history.after(Zxid::ZERO), zxid).filter(|own| own.zxid == zxid)?;
+        Some(checksum(own) == leaders)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use zebu_proto::quorum::EnsembleId;
+
+    use super::*;
+    use Firmness::{Agreed, Founded, Tentative};
+
+    const fn zxid(epoch: i64, counter: i64) -> Zxid {
+        Zxid(epoch << 32 | counter)
+    }
+
+    const fn identity(id: u64, firmness: Firmness) -> EnsembleIdentity {
+        let id = EnsembleId(id);
+        EnsembleIdentity { id, firmness }
+    }
+
+    fn txn(zxid: Zxid) -> Proposal {
+        let txn = Bytes::from_static(b"own");
+        Proposal { zxid, txn }
+    }
+
+    /// The testimony of the established leader of epoch 3.
+    const fn leader(identity: EnsembleIdentity, nearest: Option<Zxid>) -> Testimony {
+        Testimony {
+            identity,
+            is_established: true,
+            complete_before: Epoch(4),
+            nearest,
+            checksum: None,
+        }
+    }
+
+    /// Judges as a voter with ten transactions of `epoch`, of which the leader of epoch 2 has committed five.
+    fn judge(identity: Option<EnsembleIdentity>, epoch: i64, testimony: Testimony) -> Verdict {
+        let mut history = RecentHistory::new(zxid(epoch, 0), 500);
+        (1..=10).for_each(|counter| history.push(txn(zxid(epoch, counter))));
+        let mark = CommitMark {
+            zxid: zxid(epoch, 5),
+            epoch: Epoch(2),
+        };
+        let own = OwnSide {
+            identity,
+            is_observer: false,
+            committed: identity.filter(|own| own.is_firm()).map(|_| mark),
+            history: &history,
+        };
+        own.judge(Epoch(3), &testimony)
+    }
+
+    #[test]
+    fn only_two_firm_identities_are_foreign_to_each_other() {
+        let check = |own, is_observer, other| is_foreign(Some(identity(1, own)), is_observer, Some(identity(2, other)));
+        assert!(check(Agreed, false, Agreed) && check(Founded, false, Agreed) && check(Agreed, true, Founded));
+        assert!(!check(Tentative, false, Founded) && !check(Founded, false, Tentative));
+        assert!(!check(Founded, true, Agreed), "the voters may have agreed without it");
+        assert!(!is_foreign(
+            Some(identity(1, Agreed)),
+            false,
+            Some(identity(1, Founded))
+        ));
+        assert!(!is_foreign(Some(identity(1, Agreed)), false, None));
+    }
+
+    #[test]
+    fn a_tail_may_be_cut_but_no_committed_transaction() {
+        let own = identity(1, Founded);
+        let with = |counter| leader(own, Some(zxid(1, counter)));
+        assert_eq!(judge(Some(own), 1, with(10)), Verdict::Contained);
+        assert_eq!(judge(Some(own), 1, with(5)), Verdict::Unknown);
+        let lacks = Verdict::Foreign(Mismatch::Lacks(zxid(1, 5)));
+        assert_eq!(judge(Some(own), 1, with(4)), lacks);
+        let outdated = Testimony {
+            complete_before: Epoch(2),
+            ..with(4)
+        };
+        assert_eq!(judge(Some(own), 1, outdated), Verdict::Unknown);
+    }
+
+    #[test]
+    fn a_history_without_identity_is_compared_by_its_transactions() {
+        let founded = identity(2, Founded);
+        let with = |checksum| Testimony {
+            checksum: Some(checksum),
+            ..leader(founded, Some(zxid(1, 10)))
+        };
+        let own = checksum(&txn(zxid(1, 10)));
+        assert_eq!(judge(None, 1, with(own)), Verdict::Contained);
+        let other = Verdict::Foreign(Mismatch::OtherTransaction(zxid(1, 10)));
+        assert_eq!(judge(None, 1, with(own ^ 1)), other);
+        assert_eq!(judge(None, 1, leader(founded, None)), Verdict::Doubtful);
+        assert_eq!(judge(None, 1, leader(identity(2, Tentative), None)), Verdict::Unknown);
+    }
+
+    #[test]
+    fn a_leader_must_have_all_of_its_own_epoch_and_all_that_a_standalone_server_wrote() {
+        let lacks = |epoch| Verdict::Foreign(Mismatch::Lacks(zxid(epoch, 10)));
+        let empty = leader(identity(2, Tentative), Some(Zxid::ZERO));
+        assert_eq!(judge(None, 3, empty), lacks(3));
+        assert_eq!(judge(None, 0, empty), lacks(0));
+        assert_eq!(judge(None, 0, leader(identity(2, Founded), None)), lacks(0));
+        assert_eq!(judge(None, 2, empty), Verdict::Unknown);
+        assert_eq!(judge(Some(identity(1, Agreed)), 2, empty), lacks(2));
+    }
+
+    #[test]
+    fn a_transaction_of_a_later_epoch_shows_that_those_before_it_are_committed() {
+        let mut history = RecentHistory::new(zxid(1, 7), 500);
+        history.push(txn(zxid(2, 1)));
+        let own = OwnSide {
+            identity: None,
+            is_observer: false,
+            committed: None,
+            history: &history,
+        };
+        let judge = |counter| own.judge(Epoch(3), &leader(identity(2, Tentative), Some(zxid(1, counter))));
+        assert_eq!(judge(6), Verdict::Foreign(Mismatch::Lacks(zxid(1, 7))));
+        assert_eq!(judge(7), Verdict::Unknown);
+    }
+}

@@ -1,0 +1,472 @@
+//! The identity of the ensemble: how a server gets it, passes it on, and keeps away from other ensembles.
+//!
+//! The README of this crate has the rules, and `evidence.rs` compares two histories.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use zebu_proto::quorum::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, Introduction, Testimony};
+
+use super::*;
+use crate::evidence::{self, Mismatch, OwnSide, Verdict, is_foreign};
+
+/// How long a server takes no notice of a leader that it has refused. The others can then elect one of their own, and
+/// this server tries again in case the leader's data was replaced.
+const SHUN_MS: u64 = 5000;
+/// How often the last committed transaction is saved while the ensemble writes.
+const MARK_EVERY_MS: u64 = 5000;
+
+/// Reason reported when a learner refuses its leader.
+const OTHER_HISTORY: &str = "the leader has another history than this server";
+
+/// A rule about identities. Real servers apply all of them; the simulator switches one off to test its checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentityRule {
+    /// Votes and lists from another ensemble are ignored.
+    IgnoreForeigners,
+    /// A learner refuses a leader that lacks its committed history.
+    RefuseOtherHistory,
+    /// A learner keeps replaced files unless the leader has all that is in them.
+    KeepUnknown,
+    /// An identity becomes firm only by the first transaction, or when all voters have it.
+    AwaitAllVoters,
+    /// A firm identity becomes tentative when its server follows a leader that does not confirm it.
+    DoubtUnderOthers,
+}
+
+/// An action that concerns the ensemble's identity.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IdentityEffect {
+    /// Make this record durable before carrying out the next effect.
+    Save(IdentityRecord),
+    /// Save this record without waiting for the disk. It may be lost, but must not replace a later one.
+    SaveSoon(IdentityRecord),
+    /// This server does not join the others.
+    Refused(Mismatch),
+}
+
+/// What a server knows about its ensemble.
+#[derive(Debug)]
+pub(super) struct Belonging {
+    identity: Option<EnsembleIdentity>,
+    committed: Option<CommitMark>,
+    /// The record that was last passed to the driver, or that it has loaded.
+    saved: Option<IdentityRecord>,
+    mark_at: Millis,
+    /// The id for the case that this server leads without having one.
+    fresh: EnsembleId,
+    /// What the learners of the current role have said about themselves.
+    learners: BTreeMap<LearnerId, Introduction>,
+    /// The identity of the current leader, and the verdict on its history.
+    leaders: (Option<EnsembleIdentity>, Verdict),
+    /// Servers that have a leader in another ensemble.
+    foreigners: BTreeSet<Sid>,
+    /// Leaders that this server has refused, and until when it ignores them.
+    shunned: BTreeMap<Sid, Millis>,
+    refusal: Option<Mismatch>,
+    without: Option<IdentityRule>,
+}
+
+impl Belonging {
+    fn applies(&self, rule: IdentityRule) -> bool {
+        self.without != Some(rule)
+    }
+
+    fn record(&self) -> Option<IdentityRecord> {
+        let identity = self.identity?;
+        // Under a Java leader, the history can be replaced without a write to this record.
+        let committed = self.committed.filter(|_| identity.is_firm());
+        Some(IdentityRecord { identity, committed })
+    }
+
+    /// Saves the record if it has changed. Waits for the disk if the old one would claim something that may be wrong.
+    fn save(&mut self, out: &mut Effects) {
+        let Some(record) = self.record().filter(|record| Some(*record) != self.saved) else {
+            return;
+        };
+        let (new, old) = (record.identity, self.saved.replace(record).map(|old| old.identity));
+        let may_wait = old.is_some_and(|old| old.id == new.id && old.firmness <= new.firmness);
+        out.push(Effect::Identity(match may_wait {
+            true => IdentityEffect::SaveSoon(record),
+            false => IdentityEffect::Save(record),
+        }));
+    }
+
+    /// Takes over the firmness of `confirmed`, if that is this server's identity.
+    fn confirm(&mut self, confirmed: Option<EnsembleIdentity>) {
+        if let (Some(own), Some(confirmed)) = (&mut self.identity, confirmed)
+            && own.id == confirmed.id
+        {
+            own.firmness = own.firmness.max(confirmed.firmness);
+        }
+    }
+
+    fn refuse(&mut self, mismatch: Mismatch, out: &mut Effects) {
+        if self.refusal.replace(mismatch).is_none() {
+            out.push(Effect::Identity(IdentityEffect::Refused(mismatch)));
+        }
+    }
+
+    /// Prepares for taking the leader's history.
+    fn follow(&mut self, out: &mut Effects) {
+        let (leaders, verdict) = self.leaders;
+        let own = self.identity.map(|own| own.id);
+        if verdict != Verdict::Contained {
+            self.committed = None;
+        }
+        match leaders {
+            Some(leaders) if Some(leaders.id) == own => {}
+            Some(leaders) => self.identity = Some(EnsembleIdentity::tentative(leaders.id)),
+            None if self.applies(IdentityRule::DoubtUnderOthers) => {
+                self.identity = own.map(EnsembleIdentity::tentative)
+            }
+            None => {}
+        }
+        if self.saved.map(|saved| saved.identity) != self.identity {
+            self.save(out);
+        }
+    }
+}
+
+impl Peer {
+    /// Lets this server use identities. Without this call, it behaves like a Java server. `saved` is what its disk has,
+    /// and `fresh` is a random id.
+    #[must_use]
+    pub fn with_identity(mut self, saved: Option<IdentityRecord>, fresh: EnsembleId) -> Self {
+        // An identity says nothing about a history that has not begun, or that was deleted.
+        let anew = IdentityRecord {
+            identity: EnsembleIdentity::tentative(fresh),
+            committed: None,
+        };
+        let record = saved.map(|saved| if self.own.last_zxid == Zxid::ZERO { anew } else { saved });
+        self.belonging = Some(Belonging {
+            identity: record.map(|record| record.identity),
+            committed: record.and_then(|record| record.committed),
+            saved,
+            mark_at: Millis(0),
+            fresh,
+            learners: BTreeMap::new(),
+            leaders: (None, Verdict::Unknown),
+            foreigners: BTreeSet::new(),
+            shunned: BTreeMap::new(),
+            refusal: None,
+            without: None,
+        });
+        self
+    }
+
+    /// Injects a fault: this server does not apply `rule`.
+    #[cfg(feature = "faults")]
+    pub const fn switch_off(&mut self, rule: IdentityRule) {
+        if let Some(belonging) = &mut self.belonging {
+            belonging.without = Some(rule);
+        }
+    }
+
+    /// The identity that this server shows to others. It is tentative as long as the server has nothing to lose.
+    #[must_use]
+    pub fn identity(&self) -> Option<EnsembleIdentity> {
+        let identity = self.belonging.as_ref()?.identity?;
+        let is_empty = self.recent().is_none_or(|history| history.last() == Zxid::ZERO);
+        Some(match is_empty || self.is_untrusted {
+            true => EnsembleIdentity::tentative(identity.id),
+            false => identity,
+        })
+    }
+
+    /// What to save when the server stops.
+    #[must_use]
+    pub fn identity_record(&self) -> Option<IdentityRecord> {
+        self.belonging.as_ref()?.record()
+    }
+
+    /// Why this server has refused to join the others, until it serves again.
+    #[must_use]
+    pub fn refusal(&self) -> Option<Mismatch> {
+        self.belonging.as_ref()?.refusal
+    }
+
+    /// Returns whether the files that the leader's history replaces may be the only copy of committed transactions.
+    #[must_use]
+    pub fn must_keep_files(&self) -> bool {
+        self.belonging.as_ref().is_some_and(|belonging| {
+            let has_data = self.own.last_zxid != Zxid::ZERO;
+            has_data && belonging.leaders.1 != Verdict::Contained && belonging.applies(IdentityRule::KeepUnknown)
+        })
+    }
+
+    const fn recent(&self) -> Option<&RecentHistory> {
+        match &self.role {
+            Role::Settling(history) => history.as_ref(),
+            Role::Looking(history) => Some(history),
+            Role::Leading(leader) => Some(&leader.history),
+            Role::Learning(learner, _) => Some(learner.history()),
+        }
+    }
+
+    // The election port.
+
+    /// Examines a notification whose sender shows `identity`. Returns whether its vote and its lists may be used.
+    pub fn admits(
+        &mut self,
+        from: Sid,
+        notification: &Notification,
+        identity: Option<EnsembleIdentity>,
+        now: Millis,
+        out: &mut Effects,
+    ) -> bool {
+        let is_foreign = is_foreign(self.identity(), self.config.is_observer, identity);
+        let is_from_leader = self.as_learner().is_some_and(|learner| learner.leader() == from);
+        let is_serving = self.established().is_some();
+        let Some(belonging) = &mut self.belonging else {
+            return true;
+        };
+        let is_foreign = is_foreign && belonging.applies(IdentityRule::IgnoreForeigners);
+        let is_looking = notification.state == PeerState::Looking;
+        if is_foreign && !is_looking && self.config.members.is_voter(from) {
+            belonging.foreigners.insert(from);
+        } else {
+            belonging.foreigners.remove(&from);
+        }
+        belonging.shunned.retain(|_, until| *until > now);
+        let is_shunned = |sid| belonging.shunned.contains_key(&sid);
+        if !is_foreign && !is_shunned(from) && !is_shunned(notification.vote.leader) {
+            // A leader announces that its identity has become firm.
+            if let (Some(known), Some(shown)) = (&mut belonging.leaders.0, identity.filter(|_| is_from_leader))
+                && known.id == shown.id
+                && known.firmness < shown.firmness
+            {
+                *known = shown;
+                if is_serving {
+                    belonging.confirm(identity);
+                    belonging.save(out);
+                }
+            }
+            return true;
+        }
+        match self.role {
+            // A single foreigner may only have inherited the address of a member.
+            Role::Looking(_) => {
+                let committed = self.config.members.committed();
+                if committed.contains_quorum_where(|sid| belonging.foreigners.contains(&sid)) {
+                    belonging.refuse(Mismatch::OtherEnsemble, out);
+                }
+            }
+            // The answer shows the sender why it finds no leader.
+            Role::Leading(_) | Role::Learning(..) if is_looking => self.call([from], out),
+            Role::Leading(_) | Role::Learning(..) | Role::Settling(_) => {}
+        }
+        false
+    }
+
+    /// Forgets what was known about the other servers of the last role.
+    pub(super) fn forget_role(&mut self) {
+        if let Some(belonging) = &mut self.belonging {
+            belonging.learners.clear();
+            belonging.foreigners.clear();
+            belonging.leaders = (None, Verdict::Unknown);
+        }
+    }
+
+    // Leaders and observer masters.
+
+    /// Notes what a learner says about itself. Returns `false`, and closes its connection, if it is a foreigner, whose
+    /// epochs must not count.
+    pub(super) fn admits_learner(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, out: &mut Effects) -> bool {
+        let (LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }) = message else {
+            return true;
+        };
+        let (own, is_observer) = (self.identity(), matches!(message, LearnerMessage::ObserverInfo { .. }));
+        let Some(introduction) = info.introduction else {
+            return true;
+        };
+        let Some(mut belonging) = self.belonging.take() else {
+            return true;
+        };
+        belonging.learners.retain(|id, _| self.has_learner(*id));
+        belonging.learners.insert(id, introduction);
+        let is_refused =
+            is_foreign(introduction.identity, is_observer, own) && belonging.applies(IdentityRule::IgnoreForeigners);
+        self.belonging = Some(belonging);
+        if is_refused {
+            let close = LeaderEffect::Close(id, "the learner belongs to another ensemble");
+            out.push(Effect::Lead(close));
+            self.learner_lost(id, out);
+        }
+        !is_refused
+    }
+
+    /// Adds to an effect of the leader or the observer master what concerns the identity.
+    pub(super) fn complete_lead(&mut self, effect: &mut LeaderEffect, out: &mut Effects) {
+        let Some(belonging) = &mut self.belonging else { return };
+        if matches!(self.role, Role::Leading(_)) {
+            belonging
+                .identity
+                .get_or_insert(EnsembleIdentity::tentative(belonging.fresh));
+        }
+        match effect {
+            LeaderEffect::Send(learner, LeaderMessage::LeaderInfo { testimony, .. }) => {
+                *testimony = self.testimony(*learner);
+            }
+            // The id is on disk before the epoch, here and on the learners. So every later leader has it.
+            LeaderEffect::SaveCurrentEpoch(_) => belonging.save(out),
+            LeaderEffect::Established(_) => belonging.refusal = None,
+            _ => {}
+        }
+    }
+
+    fn testimony(&self, id: LearnerId) -> Option<Testimony> {
+        let belonging = self.belonging.as_ref()?;
+        let last = belonging.learners.get(&id)?.last_zxid;
+        let (history, established) = (self.recent()?, self.established());
+        let leader = self.as_leader();
+        // A follower of a Java leader cannot say to which ensemble its history belongs.
+        let identity = self
+            .identity()
+            .filter(|_| leader.is_some() || belonging.leaders.0.is_some())?;
+        let proposed = leader.into_iter().flat_map(Leader::outstanding);
+        let found = evidence::nearest(history.after(Zxid::ZERO).chain(proposed), last);
+        // Nothing lies between the end of the history with which this server began its role, and its epoch.
+        let is_after_end = leader.is_some() && self.own.last_zxid <= last && Some(last.epoch()) < established;
+        let without_txn = match is_after_end {
+            true => Some(self.own.last_zxid),
+            false => Some(history.base()).filter(|base| *base <= last),
+        };
+        Some(Testimony {
+            identity,
+            is_established: established.is_some(),
+            complete_before: match (established, leader) {
+                (Some(epoch), Some(_)) => Epoch(epoch.0.saturating_add(1)),
+                _ => self.own.current_epoch,
+            },
+            nearest: found.map(|found| found.zxid).or(without_txn),
+            checksum: found.map(evidence::checksum),
+        })
+    }
+
+    /// Notes the last committed transaction, and makes the identity firm if the first one of all was committed.
+    pub(super) fn note_commits(&mut self, out: &mut Effects) {
+        let (Some(epoch), Some(history)) = (self.established(), self.recent()) else {
+            return;
+        };
+        let zxid = history.last();
+        let Some(belonging) = &mut self.belonging else { return };
+        belonging.committed = Some(CommitMark { zxid, epoch });
+        if self.own.last_zxid == Zxid::ZERO && zxid != Zxid::ZERO {
+            self.make_firm(Firmness::Founded, out);
+        }
+    }
+
+    /// Saves the last committed transaction now and then, and makes the identity firm once all voters have it.
+    pub(super) fn watch_identity(&mut self, now: Millis, out: &mut Effects) {
+        let (Some(_), Some(belonging)) = (self.established(), &mut self.belonging) else {
+            return;
+        };
+        if belonging.mark_at <= now {
+            belonging.mark_at = now.plus(MARK_EVERY_MS);
+            belonging.save(out);
+        }
+        let Role::Leading(leader) = &self.role else { return };
+        // Before the first transaction, a voter with an empty history could still begin another ensemble.
+        if belonging.identity.is_some_and(EnsembleIdentity::is_firm) || leader.history.last().counter() == 0 {
+            return;
+        }
+        let synced = belonging.learners.keys().filter(|id| leader.is_synced(**id));
+        let holders: BTreeSet<Sid> = synced
+            .filter_map(|id| leader.sid_of(*id))
+            .chain([self.config.sid])
+            .collect();
+        if self.config.members.voters().is_subset(&holders) || !belonging.applies(IdentityRule::AwaitAllVoters) {
+            self.make_firm(Firmness::Agreed, out);
+        }
+    }
+
+    fn make_firm(&mut self, firmness: Firmness, out: &mut Effects) {
+        let (Role::Leading(_), Some(belonging)) = (&self.role, &mut self.belonging) else {
+            return;
+        };
+        let Some(identity) = belonging.identity.as_mut().filter(|own| own.firmness < firmness) else {
+            return;
+        };
+        identity.firmness = firmness;
+        belonging.save(out);
+        let members = self.config.members.committed().members.keys().copied();
+        self.call(members.filter(|sid| *sid != self.config.sid), out);
+    }
+
+    // Learners.
+
+    /// Adds to an effect of the learner what concerns the identity.
+    pub(super) fn complete_learn(&mut self, effect: &mut LearnerEffect, out: &mut Effects) {
+        match effect {
+            LearnerEffect::Send(
+                LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. },
+            ) => {
+                let history = self.belonging.as_ref().and(self.recent());
+                info.introduction = history.map(|history| Introduction {
+                    last_zxid: history.last(),
+                    identity: self.identity(),
+                });
+            }
+            LearnerEffect::Serve(_) => {
+                self.note_commits(out);
+                let Some(belonging) = &mut self.belonging else { return };
+                belonging.refusal = None;
+                belonging.confirm(belonging.leaders.0);
+                belonging.save(out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Examines a message from the leader before the learner acts on it. Returns whether the learner may.
+    pub(super) fn admits_leader(&mut self, message: &LeaderMessage<Bytes>, now: Millis, out: &mut Effects) -> bool {
+        let (Role::Learning(learner, _), Some(belonging)) = (&self.role, &mut self.belonging) else {
+            return true;
+        };
+        match message {
+            // The learner leaves an outdated leader by itself.
+            LeaderMessage::LeaderInfo { epoch, testimony, .. }
+                if learner.is_introduced() && *epoch >= self.own.accepted_epoch =>
+            {
+                let own = OwnSide {
+                    identity: belonging.identity,
+                    is_observer: self.config.is_observer,
+                    committed: belonging.committed,
+                    history: learner.history(),
+                };
+                let verdict = match testimony.map(|testimony| own.judge(*epoch, &testimony)) {
+                    // A server that has lost its data takes the whole tree of any leader.
+                    Some(_) if self.is_untrusted => Verdict::Unknown,
+                    Some(Verdict::Foreign(_)) if !belonging.applies(IdentityRule::RefuseOtherHistory) => {
+                        Verdict::Unknown
+                    }
+                    verdict => verdict.unwrap_or(Verdict::Unknown),
+                };
+                belonging.leaders = (testimony.map(|testimony| testimony.identity), verdict);
+                let Verdict::Foreign(mismatch) = verdict else {
+                    return true;
+                };
+                belonging.shunned.insert(learner.leader(), now.plus(SHUN_MS));
+                // A winner that nobody follows may be the one with the wrong data.
+                if testimony.is_some_and(|testimony| testimony.is_established) {
+                    belonging.refuse(mismatch, out);
+                }
+                self.learn(out, |learner, effects| learner.leave(OTHER_HISTORY, effects));
+                false
+            }
+            LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. }
+                if learner.is_promised() && belonging.leaders.1 == Verdict::Doubtful =>
+            {
+                self.learn(out, Learner::ask_for_tree);
+                false
+            }
+            LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. } | LeaderMessage::Snap { .. }
+                if learner.is_promised() =>
+            {
+                belonging.follow(out);
+                true
+            }
+            _ => true,
+        }
+    }
+}
