@@ -78,14 +78,22 @@ pub(crate) fn start(
     if let Some(file) = &config.file {
         dynamic_files::begin(file, config)?;
     }
+    let mut list = config.ensemble.membership.clone();
+    let mut last_seen = config.ensemble.last_seen.clone();
     if set_aside::if_asked(&mut node, &mut host)? {
+        // The versions of the lists belong to the old history. A higher one would replace the list of the others.
+        (list.version, last_seen) = (ConfigVersion::default(), None);
         let nothing = Recovered::default();
         let recent = RecentHistory::new(nothing.last_zxid, config.ensemble.commit_log_count as usize);
         data = own_data(&shared.storage.store, &nothing, recent)?;
     }
     let memory = shared.memory.shares;
     let recent = super::outside::within(memory, data.recent);
-    let peer = peer(config, OwnData { recent, ..data });
+    let members = match config.ensemble.reconfig_enabled {
+        true => Members::dynamic(Arc::new(list), last_seen.map(Arc::new)),
+        false => Members::new(Arc::new(list)),
+    };
+    let peer = peer(config, members, OwnData { recent, ..data });
     let sid = config.server_id.unwrap_or_default();
     let membership = &config.ensemble.membership;
     let own = membership.members.get(&sid).map(|member| member.addresses.clone());
@@ -126,17 +134,12 @@ pub(crate) fn start(
     Ok(EnsembleDriver { member, outside })
 }
 
-fn peer(config: &Config, data: OwnData) -> Peer {
+fn peer(config: &Config, members: Members, data: OwnData) -> Peer {
     let ensemble = &config.ensemble;
-    let membership = Arc::new(ensemble.membership.clone());
     let ticks = |limit: Option<std::num::NonZeroU32>| limit.map_or(1, |limit| u64::from(limit.get()));
     let config = PeerConfig {
         sid: config.server_id.unwrap_or_default(),
-        members: if ensemble.reconfig_enabled {
-            Members::dynamic(membership, ensemble.last_seen.clone().map(Arc::new))
-        } else {
-            Members::new(membership)
-        },
+        members,
         is_observer: ensemble.role == Role::Observer,
         times: Times {
             tick_ms: u64::from(config.tick_time_ms),

@@ -41,7 +41,7 @@ fn begin_anew(members: &mut Members, nodes: usize) {
     let leader = members.leader();
     if nodes > 0 {
         let mut client = members.client(leader, 30_000);
-        (0..nodes).for_each(|node| drop(client.create(&format!("/new{node}"), b"")));
+        (0..nodes).for_each(|node| client.create(&format!("/new{node}"), b""));
     }
 }
 

@@ -67,7 +67,7 @@ async fn answer_probe(plan: &mut Plan, host: &str) -> (Server, HostPort, TcpList
     };
     socket.write_all(&answer.to_frame()).await.unwrap();
     let _ = patient("the end of the probe", socket.read_to_end(&mut Vec::new())).await;
-    (server, place, listener)
+    (server, place, listener.into_std().unwrap())
 }
 
 #[tokio::test]
@@ -85,6 +85,5 @@ async fn a_remembered_address_is_forgotten_if_another_ensemble_has_it() {
     server.becomes(false, 1).await;
     let (sightings, places) = (&plan.config.names.sightings, [place]);
     assert!(sightings.of(&places).is_empty() && sightings.doubted(&places).is_empty());
-    listener.set_nonblocking(true).unwrap();
     assert!(listener.accept().is_err(), "it was called as a member");
 }
