@@ -95,7 +95,10 @@ impl Question {
         let yes = || Some(Ok(self.page().1.to_owned()));
         match self {
             Self::Ready if response.contains("not currently serving") => {
-                Some(Err("not ready: the server does not serve clients".to_owned()))
+                let reason = by_conditions(response).err();
+                Some(Err(reason.unwrap_or_else(|| {
+                    "not ready: the server does not serve clients".to_owned()
+                })))
             }
             Self::Ready if response.contains("READ-ONLY mode") => Some(Err(
                 "not ready: there is no quorum; the server only answers reads".to_owned(),

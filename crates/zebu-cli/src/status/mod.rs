@@ -130,7 +130,22 @@ impl Ask {
     fn check_ensemble(&self, named: &[Server]) -> Report {
         let (list, mut seen) = self.discover(named);
         let target = self.settle(&mut seen);
-        Report::new(list, seen, target)
+        let reasons = self.reasons_for_not_serving(&seen);
+        Report::new(list, seen, target).with_problems(reasons)
+    }
+
+    /// Returns what the servers that do not serve say about the cause. Most say nothing.
+    fn reasons_for_not_serving(&self, seen: &[Seen]) -> Vec<String> {
+        let idle = seen
+            .iter()
+            .filter(|one| matches!(one.served, Err(words::Refusal::NotServing)));
+        idle.flat_map(|one| {
+            let conditions = words::conditions(&self.word(&one.server, "srvr").unwrap_or_default());
+            conditions
+                .into_iter()
+                .map(|condition| format!("{}: {}", one.server, condition.text))
+        })
+        .collect()
     }
 
     /// Queries the named servers and the other members of their ensemble. Returns the list of servers and the responses.

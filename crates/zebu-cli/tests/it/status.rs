@@ -258,3 +258,35 @@ fn unreachable_server_and_invalid_addresses_are_errors() {
         assert_eq!(output.status.code(), Some(2), "{command:?}: {output:?}");
     }
 }
+
+#[test]
+fn status_and_health_name_the_setting_for_a_server_with_another_history() {
+    let mut ensemble = Ensemble::start(|client| format!(":participant;{client}"), "4lw.commands.whitelist=*");
+    let all = ensemble.all();
+    ensemble.until(&all, |document| document["ok"] == true);
+    shell(ensemble.clients[0], &["create", "/precious", "x"]);
+    (0..3).for_each(|number| ensemble.kill(number));
+    for number in [1, 2] {
+        fs::remove_dir_all(ensemble.folder(number).join("version-2")).unwrap();
+        ensemble.run(number);
+    }
+    let serving = |document: &Value| (1..3).all(|number| document["servers"][number]["epoch"].is_number());
+    ensemble.until(&all, serving);
+    shell(ensemble.clients[1], &["create", "/new", "x"]);
+    ensemble.run(0);
+    let setting = |document: &Value| {
+        let mut words = problems(document).into_iter().flat_map(|problem| problem.split(' '));
+        words.find(|word| word.starts_with("setAsideData=")).map(str::to_owned)
+    };
+    let setting = setting(&ensemble.until(&all, |document| setting(document).is_some())).unwrap();
+    let mut health = Command::new(env!("CARGO_BIN_EXE_zebu"));
+    let health = health.args(["health", "ready", &ensemble.clients[0].to_string()]);
+    let health = health.output().unwrap();
+    let text = String::from_utf8([health.stdout, health.stderr].concat()).unwrap();
+    assert!(!health.status.success() && text.contains(&setting), "{text}");
+    ensemble.kill(0);
+    let file = ensemble.folder(0).join("zoo.cfg");
+    fs::write(&file, format!("{}{setting}\n", fs::read_to_string(&file).unwrap())).unwrap();
+    ensemble.run(0);
+    ensemble.until(&all, |document| document["ok"] == true);
+}

@@ -131,6 +131,13 @@ pub(crate) fn append_lines(shared: &Shared, out: &mut String) {
     }
 }
 
+/// Appends a line to the reply of a server that does not serve, if that will last until an operator acts.
+pub(crate) fn append_other_history(shared: &Shared, out: &mut String) {
+    if let Some(condition) = other_history(&Facts { shared, tree: None }) {
+        let _ = writeln!(out, "{}: {condition}", condition.severity.name());
+    }
+}
+
 /// Returns all conditions as one text for the console, or `None` if nothing is wrong.
 pub(crate) fn summary(shared: &Shared) -> Option<String> {
     let texts: Vec<String> = current(shared).iter().map(ToString::to_string).collect();

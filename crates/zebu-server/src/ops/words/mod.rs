@@ -29,6 +29,7 @@ use zebu_proto::jute::Write as _;
 
 use crate::connection::conn::Conn;
 use crate::connection::outbox::Flushed;
+use crate::ops::metrics::conditions;
 use crate::state::shared::{ServerRole, Shared};
 
 pub(crate) mod connections;
@@ -217,7 +218,11 @@ pub(crate) fn answer_while_loading(word: Word, allowed: &FourLetterWords) -> Opt
 
 /// Returns the reply to a four-letter word, or `None` if there is no reply.
 async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<String> {
-    if let Some(refusal) = refusal(word, &shared.config.four_letter_words, shared.serves_clients()) {
+    let allowed = &shared.config.four_letter_words;
+    if let Some(mut refusal) = refusal(word, allowed, shared.serves_clients()) {
+        if matches!(word, Word::Srvr) && allowed.allows(word.name()) {
+            conditions::append_other_history(shared, &mut refusal);
+        }
         return Some(refusal);
     }
     let desk = &shared.clients.words;
