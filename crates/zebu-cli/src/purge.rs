@@ -16,7 +16,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use zebu_store::{LogFile, RealDisk, SnapshotFile};
+use zebu_store::{LogFile, RealDisk, SnapshotFile, list_old_replaced};
 
 use crate::date::{self, date};
 use crate::exit_codes;
@@ -193,8 +193,19 @@ impl Plan {
         // extend past the snapshot, so only the logs before it can be deleted.
         let needed = logs.iter().rposition(|log| log.first <= oldest.zxid).unwrap_or(0);
         let old_logs = logs.iter().take(needed).map(|log| &log.path);
+        let mut replaced = BTreeSet::new();
+        let samples = [Some(&oldest.path), logs.first().map(|log| &log.path)];
+        for folder in samples.into_iter().filter_map(|path| path?.parent()) {
+            let entries = list_old_replaced(&RealDisk, folder, oldest.zxid, logs);
+            let entries = entries.map_err(PurgeError::at("cannot read", folder))?;
+            replaced.extend(entries.iter().map(|entry| folder.join(&entry.name)));
+        }
         let mut old = Vec::new();
-        for path in old_snapshots.map(|snapshot| &snapshot.path).chain(old_logs) {
+        for path in old_snapshots
+            .map(|snapshot| &snapshot.path)
+            .chain(old_logs)
+            .chain(&replaced)
+        {
             if modified(path)? <= written {
                 old.push(path.clone());
             }
@@ -327,6 +338,18 @@ mod tests {
             ["log.4", "log.6", "log.8", "snapshot.5", "snapshot.7", "snapshot.9"]
         );
         assert_eq!(directory.purged(3).len(), 6);
+    }
+
+    #[test]
+    fn replaced_files_are_deleted_when_java_would_delete_them() {
+        let directory = Directory::new(&[5, 7, 9], &[4]);
+        for name in ["log.1", "log.6", "snapshot.3", "snapshot.6"].map(|name| format!("replaced-1.{name}")) {
+            fs::write(directory.path(&name), b"").unwrap();
+            directory.date(&name, 1);
+        }
+        let mut left = directory.purged(3);
+        left.retain(|name| name.starts_with("replaced"));
+        assert_eq!(left, ["replaced-1.log.6", "replaced-1.snapshot.6"]);
     }
 
     #[test]

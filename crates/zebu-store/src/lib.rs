@@ -57,6 +57,6 @@ pub use options::StoreOptions;
 pub use purge::Purged;
 pub use recover::{Cut, Recovered, RecoverySink, SinkError};
 pub use refill::is_partly_refilled;
-pub use set_aside::Replaced;
+pub use set_aside::{Replaced, list_old_replaced};
 pub use snapshot::{Sections, SnapshotDigest, SnapshotWriter};
 pub use store::{DirSizes, Store, UnsyncedDirs};

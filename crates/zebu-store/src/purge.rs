@@ -4,11 +4,11 @@
 //! the snapshots it keeps, so it may delete the only undamaged one. Zebu verifies all of a snapshot's checksums before
 //! deleting older snapshots.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use zebu_proto::Zxid;
 
-use crate::{SnapshotFile, Store, StoreError, layout, snapshot};
+use crate::{SnapshotFile, Store, StoreError, layout, list_old_replaced, snapshot};
 
 /// The files deleted by a purge.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -52,8 +52,8 @@ impl Store {
         let logs = self.logs()?;
         let needed = logs.iter().rposition(|log| log.first <= oldest).unwrap_or(0);
         let mut old_logs: Vec<PathBuf> = Vec::new();
-        for log in logs.into_iter().take(needed) {
-            old_logs.push(doomed(log.path, log.len));
+        for log in logs.iter().take(needed) {
+            old_logs.push(doomed(log.path.clone(), log.len));
         }
         let entries = shared.disk.entries(&shared.log_dir);
         for entry in entries.map_err(|error| StoreError::io("list", &shared.log_dir, error))? {
@@ -61,18 +61,15 @@ impl Store {
                 old_logs.push(doomed(shared.log_dir.join(&entry.name), entry.len));
             }
         }
-        let replaced = |dir| shared.purgeable(dir, oldest);
-        old_logs.extend(
-            replaced(&shared.log_dir)?
-                .into_iter()
-                .map(|(path, len)| doomed(path, len)),
-        );
+        let mut add_replaced = |dir: &Path, old: &mut Vec<PathBuf>| {
+            let entries = list_old_replaced(&*shared.disk, dir, oldest, &logs);
+            let entries = entries.map_err(|error| StoreError::io("list", dir, error))?;
+            old.extend(entries.iter().map(|entry| doomed(dir.join(&entry.name), entry.len)));
+            Ok::<_, StoreError>(())
+        };
+        add_replaced(&shared.log_dir, &mut old_logs)?;
         if shared.snapshot_dir != shared.log_dir {
-            old_snapshots.extend(
-                replaced(&shared.snapshot_dir)?
-                    .into_iter()
-                    .map(|(path, len)| doomed(path, len)),
-            );
+            add_replaced(&shared.snapshot_dir, &mut old_snapshots)?;
         }
         shared.remove_in_order(&shared.snapshot_dir, old_snapshots)?;
         shared.remove_in_order(&shared.log_dir, old_logs)?;

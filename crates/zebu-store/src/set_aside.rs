@@ -5,13 +5,14 @@
 //! | `replaced-<n>.<name>` | a leader's history replaces files that it may not contain | by a purge, when Java would delete `<name>` |
 //! | the folder `set-aside-<label>` | an operator gives up the data of a member | never |
 
+use std::io;
 use std::path::{Path, PathBuf};
 
 use zebu_proto::Zxid;
 
 use crate::layout::{self, IDENTITY_FILE, NEWEST_LOG_FILE};
 use crate::store::Shared;
-use crate::{EpochFile, Store, StoreError};
+use crate::{DirEntry, Disk, EpochFile, LogFile, Store, StoreError};
 
 const REPLACED_PREFIX: &str = "replaced-";
 
@@ -102,7 +103,7 @@ impl Shared {
     ) -> Result<(), StoreError> {
         for path in paths {
             match self.disk.rename(&path, &moved(&path, target, prefix)) {
-                Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 renamed => renamed.map_err(|error| StoreError::io("rename", &path, error))?,
             }
             if target != dir {
@@ -112,25 +113,22 @@ impl Shared {
         }
         Ok(())
     }
+}
 
-    /// Returns the replaced files in `dir`, with their lengths, that a purge deletes if it keeps the snapshots from
-    /// `oldest` on. Like Java, it keeps the last log that begins at or before `oldest`.
-    pub(crate) fn purgeable(&self, dir: &Path, oldest: Zxid) -> Result<Vec<(PathBuf, u64)>, StoreError> {
-        let logs = layout::list_logs(&*self.disk, &self.log_dir)?;
-        let needed = logs.iter().map(|log| log.first).rfind(|first| *first <= oldest);
-        let is_old = |former: &str| match layout::parse_log_name(former) {
-            Some(first) => Some(first) < needed,
-            None => layout::parse_snapshot_name(former).is_some_and(|(zxid, _)| zxid < oldest),
-        };
-        let entries = self
-            .disk
-            .entries(dir)
-            .map_err(|error| StoreError::io("list", dir, error))?;
-        let old = entries
-            .into_iter()
-            .filter(|entry| parse_replaced(&entry.name).is_some_and(|(_, former)| is_old(former)));
-        Ok(old.map(|entry| (dir.join(entry.name), entry.len)).collect())
-    }
+/// Lists the replaced files in `dir` that a purge deletes if it keeps the snapshots from `oldest` on. Java would delete
+/// the same ones: the older snapshots, and the logs before the last one of `logs` that begins at or before `oldest`.
+///
+/// # Errors
+/// If the directory cannot be read.
+pub fn list_old_replaced(disk: &dyn Disk, dir: &Path, oldest: Zxid, logs: &[LogFile]) -> io::Result<Vec<DirEntry>> {
+    let needed = logs.iter().map(|log| log.first).rfind(|first| *first <= oldest);
+    let is_old = |former: &str| match layout::parse_log_name(former) {
+        Some(first) => Some(first) < needed,
+        None => layout::parse_snapshot_name(former).is_some_and(|(zxid, _)| zxid < oldest),
+    };
+    let mut entries = disk.entries(dir)?;
+    entries.retain(|entry| parse_replaced(&entry.name).is_some_and(|(_, former)| is_old(former)));
+    Ok(entries)
 }
 
 fn moved(path: &Path, target: &Path, prefix: &str) -> PathBuf {
