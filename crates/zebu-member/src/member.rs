@@ -352,7 +352,7 @@ impl<O: Outside> Member<O> {
     fn flushed(&mut self, out: &mut O, last: Option<Zxid>) -> Result<(), Stopped> {
         let Some(last) = last else { return Ok(()) };
         if let Some(contact) = &mut self.contact {
-            contact.logged(out.host().mono());
+            contact.disk.logged(out.host().mono());
         }
         self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
     }
@@ -531,7 +531,7 @@ impl<O: Outside> Member<O> {
             return Ok(());
         }
         if let Some(contact) = &mut self.contact {
-            contact.logs(out.host().mono());
+            contact.disk.logs(out.host().mono());
         }
         let last = if self.writes_log() {
             self.node.write_log(out.host())?

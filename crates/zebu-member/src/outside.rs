@@ -107,6 +107,10 @@ pub trait Outside {
     /// implementation reports the result by calling `Member::log_read`.
     fn read_log(&mut self, read: LogRead, limit: LogLimit);
 
+    /// Starts a small write and sync in the background, only to measure the disk. The implementation calls
+    /// `Member::disk_probed` when it is over, whether it has succeeded or not.
+    fn probe_disk(&mut self);
+
     /// Saves the most recently proposed ensemble configuration, or deletes the saved one if `config` is `None`. This
     /// change must reach the disk before any transaction that is logged after this call.
     ///

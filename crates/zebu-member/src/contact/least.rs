@@ -6,21 +6,20 @@ use zebu_proto::Millis;
 
 /// Fewer measurements could all stem from one stall.
 const COUNT_MIN: usize = 3;
+const COUNT_MAX: usize = 8;
 
 #[derive(Debug)]
 pub(super) struct Least {
     values: VecDeque<u64>,
-    count_max: usize,
     /// Measurements within this time count as one, because what has waited during a stall arrives together.
     spacing_ms: u64,
     newest_at: Millis,
 }
 
 impl Least {
-    pub(super) const fn new(count_max: usize, spacing_ms: u64) -> Self {
+    pub(super) const fn new(spacing_ms: u64) -> Self {
         Self {
             values: VecDeque::new(),
-            count_max,
             spacing_ms,
             newest_at: Millis(0),
         }
@@ -30,7 +29,7 @@ impl Least {
         match self.values.back_mut() {
             Some(newest) if now.since(self.newest_at) < self.spacing_ms => *newest = value.min(*newest),
             _ => {
-                if self.values.len() == self.count_max {
+                if self.values.len() == COUNT_MAX {
                     self.values.pop_front();
                 }
                 self.values.push_back(value);
@@ -52,12 +51,12 @@ mod tests {
 
     #[test]
     fn only_a_lasting_delay_counts() {
-        let mut least = Least::new(3, 100);
+        let mut least = Least::new(100);
         least.add(5, Millis(0));
         (0..10).for_each(|_| least.add(900, Millis(1000)));
-        least.add(900, Millis(1100));
+        (11..17).for_each(|step| least.add(900, Millis(100 * step)));
         assert_eq!(least.value(), 5);
-        least.add(800, Millis(1200));
+        least.add(800, Millis(1700));
         assert_eq!(least.value(), 800);
     }
 }

@@ -4,6 +4,7 @@
 //! On all other links, only `syncLimit` applies. The rules and their reasons are in the crate's README.
 
 mod beat;
+mod disk;
 mod doubt;
 mod leases;
 mod least;
@@ -20,6 +21,7 @@ use zebu_proto::{Millis, Zxid};
 use zebu_zab::{Leader, LearnerId};
 
 use self::beat::Beat;
+use self::disk::DiskTime;
 use self::leases::LastReport;
 use self::least::Least;
 use self::silence::Opinions;
@@ -54,9 +56,7 @@ pub(crate) struct Contact {
     confirmation: Option<Confirmation>,
     /// How old confirmations are when they arrive.
     lag: Least,
-    /// How long a write to the log takes, and when the present one began.
-    disk: Least,
-    logging_since: Millis,
+    pub(crate) disk: DiskTime,
     checked_at: Millis,
     /// When to next check links and leases. `None` if there are neither.
     due: Option<Millis>,
@@ -98,16 +98,6 @@ impl Contact {
         self.opinions = Opinions::default();
     }
 
-    /// Notes that a write to the log begins.
-    pub(crate) const fn logs(&mut self, now: Millis) {
-        self.logging_since = now;
-    }
-
-    /// Notes that the write to the log is durable.
-    pub(crate) fn logged(&mut self, now: Millis) {
-        self.disk.add(now.since(self.logging_since), now);
-    }
-
     fn confirmed_at(&self) -> Option<Millis> {
         self.confirmation.map(|confirmation| confirmation.at)
     }
@@ -140,14 +130,14 @@ impl Contact {
 
     /// Raises the limit for silence to twice the time of an election. With slow disks or long links, replacing the leader
     /// early would keep clients waiting for longer than the silence.
-    fn adapt_limit(&mut self, role: MemberRole) {
+    fn adapt_limit(&mut self, role: MemberRole, now: Millis) {
         // A leader's confirmations take one round trip. Its learners get its limit.
         let round_trip_ms = if role == MemberRole::Leader {
             self.lag.value()
         } else {
             0
         };
-        let election_ms = STEPS_OF_ELECTION.saturating_mul(self.disk.value() + round_trip_ms);
+        let election_ms = STEPS_OF_ELECTION.saturating_mul(self.disk.sync_ms(now) + round_trip_ms);
         if self.times.silence_ms > 0 {
             self.limit_ms = election_ms
                 .saturating_mul(2)
@@ -168,6 +158,17 @@ impl Contact {
     /// Returns whether several beats in a row are missing on a link.
     const fn is_quiet(&self, link: &Link, now: Millis) -> bool {
         now.since(link.heard_at) >= self.times.pause_ms()
+    }
+
+    /// Returns since when this server has not heard its leader or its quorum, if that may end in an election.
+    fn unheard_since(&self, role: MemberRole, now: Millis) -> Option<Millis> {
+        let since = match &self.leader {
+            Some(link) => self.is_quiet(link, now).then_some(link.heard_at),
+            None => self
+                .confirmed_at()
+                .filter(|_| role == MemberRole::Leader && self.is_late(now)),
+        };
+        since.filter(|since| self.limit_ms > 0 && now.since(*since) >= self.times.silence_ms / 4)
     }
 
     fn beat(&self, time: Option<Millis>) -> Zxid {
@@ -211,12 +212,18 @@ impl<O: Outside> Member<O> {
             last_reports: BTreeMap::new(),
             opinions: Opinions::default(),
             confirmation: None,
-            lag: Least::new(8, times.beat_ms / 2),
-            disk: Least::new(3, 0),
-            logging_since: Millis(0),
+            lag: Least::new(times.beat_ms / 2),
+            disk: DiskTime::default(),
             checked_at: Millis(0),
             due: None,
         });
+    }
+
+    /// Reports that the write of [`Outside::probe_disk`] is over.
+    pub fn disk_probed(&mut self, now: Millis) {
+        if let Some(contact) = &mut self.contact {
+            contact.disk.probed(now);
+        }
     }
 
     /// Closes the connections whose leases have ended, and gives up on silent servers.
@@ -237,8 +244,15 @@ impl<O: Outside> Member<O> {
         if now.since(due) >= times.beat_ms && !judges_pause {
             contact.excuse(now.since(contact.checked_at), now);
         }
+        if let Some(since) = contact
+            .unheard_since(self.role, now)
+            .filter(|_| !self.peer.is_observer())
+            && contact.disk.begin_probe(since, now)
+        {
+            out.probe_disk();
+        }
         if adapts_limit {
-            contact.adapt_limit(self.role);
+            contact.adapt_limit(self.role, now);
         }
         self.note_transfers(out, now);
         self.give_grace(now);

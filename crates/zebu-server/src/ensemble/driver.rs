@@ -157,6 +157,7 @@ impl EnsembleDriver {
                 member.learner_lost(out, id)?;
                 publish(member, out);
             }
+            PeerEvent::DiskProbed => member.disk_probed(out.host.shared.clock.mono()),
             PeerEvent::LogRead { id, part } => member.log_read(out, id, part)?,
             PeerEvent::LeaderConnected { connection, sid, link } => {
                 if member.is_connection(connection) {

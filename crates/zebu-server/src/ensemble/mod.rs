@@ -7,6 +7,7 @@
 //! own thread. These tasks send events to the node thread, which sends messages through [`crate::state::links`] and the
 //! election port. [`zebu_link`] opens, encrypts and authenticates the connections.
 
+mod disk_probe;
 mod driver;
 mod election_port;
 mod journal;

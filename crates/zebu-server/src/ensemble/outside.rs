@@ -22,6 +22,7 @@ use zebu_store::{EpochFile, Replaced, Sections, SnapshotWriter, Store, StoreErro
 use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogRead, Members, RecentHistory};
 
+use super::disk_probe;
 use super::election_port::ElectionPort;
 use super::journal::Journal;
 use super::leader_connection::LeaderConnection;
@@ -260,6 +261,10 @@ impl Outside for ServerOutside {
             let part = log_feed::read(&shared, link, read, limit).await;
             shared.queue.push(NodeEvent::Peer(PeerEvent::LogRead { id, part }));
         });
+    }
+
+    fn probe_disk(&mut self) {
+        disk_probe::start(self.shared());
     }
 
     fn keep_proposed_config(&mut self, config: Option<&QuorumConfig>) -> Result<(), Stopped> {

@@ -629,6 +629,10 @@ impl Outside for Machine {
         self.step(Step::ReadLog(read, limit));
     }
 
+    fn probe_disk(&mut self) {
+        self.step(Step::ProbeDisk);
+    }
+
     fn keep_proposed_config(&mut self, config: Option<&QuorumConfig>) -> Result<(), Stopped> {
         self.crash_sometimes()?;
         let config = config.filter(|_| self.bug != Some(Bug::LastSeenForgotten));

@@ -61,6 +61,7 @@ pub(crate) enum Step {
     EndLinks,
     // Disk operations.
     Log,
+    ProbeDisk,
     ReadLog(LogRead, LogLimit),
     Truncating(Zxid),
     Installing(Dump),

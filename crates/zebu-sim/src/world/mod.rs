@@ -155,6 +155,7 @@ enum Event {
     Start(usize),
     Wake(Side),
     Flush(Side),
+    DiskProbed(Side),
     /// A process writes its identity in the background.
     SaveIdentity(Side),
     Notify {
@@ -579,6 +580,7 @@ impl World {
             Event::Turn(side)
             | Event::Wake(side)
             | Event::Flush(side)
+            | Event::DiskProbed(side)
             | Event::SaveIdentity(side)
             | Event::SendTree(side, _)
             | Event::ReadLog(side, ..)
@@ -600,6 +602,13 @@ impl World {
                 self.turn(side)
             }
             Event::Flush(side) => self.flush(side),
+            Event::DiskProbed(side) => {
+                let now = self.now_at(side.server).mono;
+                self.act(side, |member, _| {
+                    member.disk_probed(now);
+                    Ok(())
+                })
+            }
             Event::SaveIdentity(side) => self.save_identity(side),
             Event::Notify { from, to, notification } => self.notify(from, to, &notification),
             Event::Unreachable { at, sid } => {

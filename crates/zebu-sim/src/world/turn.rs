@@ -220,6 +220,10 @@ impl World {
                 let delay = ms.max(self.stalled_ms(index)) + self.random.between(1, 15);
                 self.at(delay, Event::Flush(side));
             }
+            Step::ProbeDisk => {
+                let delay = ms + self.impaired.epoch_ms(index, self.now) + self.random.between(1, 15);
+                self.at(delay, Event::DiskProbed(side));
+            }
             Step::ReadLog(read, limit) => {
                 let delay = ms + self.random.between(1, 30);
                 self.at(delay, Event::ReadLog(side, read, limit));

@@ -67,13 +67,17 @@ fn a_paused_leader_is_awaited_if_an_election_would_take_longer() {
         |ensemble| (0..3).for_each(|index| ensemble.impair(index, Impairment::SlowDisk(130), 0)),
         |ensemble| ensemble.lengthen_links(70),
     ];
-    for condition in conditions {
+    // Without writes, only a probe shows that the disks have become slow.
+    for (condition, writes) in conditions
+        .into_iter()
+        .flat_map(|condition| [(condition, 0), (condition, 150)])
+    {
         let scenario = |seed, plan| {
             let mut ensemble = Ensemble::serving(seed, plan)?;
             let (leader, epochs) = (ensemble.leader()?, ensemble.report().epochs);
             condition(&mut ensemble);
-            write(&mut ensemble, leader, 150)?;
-            ensemble.run_for(500)?;
+            write(&mut ensemble, leader, writes)?;
+            ensemble.run_for(1000)?;
             ensemble.pause(leader, 1600);
             ensemble.run_for(4000)?;
             assert_eq!(ensemble.report().epochs, epochs);

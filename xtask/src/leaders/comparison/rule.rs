@@ -65,8 +65,10 @@ impl Outcome {
 /// Returns whether one of the two exceptions allows zebu this harm.
 fn is_excused(case: &Case, zebu: &Outcome, group: Group, harm: Harm) -> bool {
     // A server that is cut off must not answer the holder of an expired lock. The leader may have last heard of a
-    // session a third of its timeout (the client's ping) and half a tick (the server's report) before the cut.
-    let unheard = case.duration + group.kind.timeout() / 3 + Duration::from_millis((case.condition.tick_ms / 2).into());
+    // session a third of its timeout (the client's ping) and half a tick (the server's report) before the cut. On a
+    // long link, the last confirmation is a round trip old, and the next one takes another round trip after the cut.
+    let delays_ms = case.condition.tick_ms / 2 + 4 * case.condition.link_ms;
+    let unheard = case.duration + group.kind.timeout() / 3 + Duration::from_millis(delays_ms.into());
     let may_have_expired =
         matches!(case.fault, Fault::Cut | Fault::Reset) && !group.kind.is_local && unheard >= group.kind.timeout();
     // A leader that was replaced for its silence may close its own connections.

@@ -40,6 +40,8 @@ pub(crate) enum PeerEvent {
     /// The result of reading a batch of transactions from the log for a learner that is catching up. `part` is `None`
     /// if the log no longer contains those transactions, or if the whole tree must be sent instead.
     LogRead { id: LearnerId, part: Option<LogPart> },
+    /// The write that measures the disk is over.
+    DiskProbed,
     /// This server has connected to its leader or, as an observer, to a follower.
     LeaderConnected { connection: u64, sid: Sid, link: Arc<Link> },
     /// The leader has sent some messages.
