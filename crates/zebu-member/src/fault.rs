@@ -80,6 +80,8 @@ pub enum Fault {
     TrustsAnyDoubt,
     /// A leader counts the time in which it had no quorum against the sessions of absent learners.
     ExpiresWithoutQuorum,
+    /// A server that holds clients applies the uncommitted end of its log before it knows the next leader.
+    AppliesLogEarly,
     /// An observer master confirms reports that it has not passed on.
     ConfirmsUnrelayed,
     /// A learner confirms the pause for a handover, but continues to forward requests.

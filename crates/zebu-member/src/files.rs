@@ -27,13 +27,23 @@ impl<O: Outside> Member<O> {
     /// `truncate_after` is given, first removes all transactions after that zxid from the log. Returns the most recent
     /// transactions.
     pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
-        self.end_hold_for_new_tree(out);
+        // Held clients continue if the tree that is read is the one that they know.
+        if truncate_after.is_some() {
+            self.apply_log(out, truncate_after)?;
+        }
+        self.holding.unapplied_until = None;
+        if truncate_after != Some(self.node.applied()) {
+            self.end_hold_for_new_tree(out);
+        }
         out.release_files();
         if let Some(last) = truncate_after {
             out.truncate_log(last, self.old_files())?;
         }
         let recent = out.reload()?;
         let last = recent.last();
+        if last != self.node.applied() {
+            self.end_hold_for_new_tree(out);
+        }
         if self.is_disk_behind {
             // Reloading has discarded the transactions that were only in memory, so the data may now be from an older
             // epoch. Reload the current epoch to match.

@@ -2,8 +2,8 @@
 
 use alloc::vec::Vec;
 
-use zebu_node::{ClientRequests, Host, Loss, SessionHandle, Shortage};
-use zebu_proto::{Epoch, Millis};
+use zebu_node::{ClientRequests, Host, Loss, SessionHandle, Shortage, Stopped};
+use zebu_proto::{Epoch, Millis, Zxid};
 
 use crate::fault::Fault;
 use crate::member::{Duty, Member};
@@ -19,6 +19,9 @@ const CLIENT_SLEEP_MS: u64 = 1000;
 pub(crate) struct Holding {
     /// `None` if no clients are held.
     hold: Option<Hold>,
+    /// The end of the log, while its uncommitted part is not applied yet. Until then, the tree can be read, and clients
+    /// outlive the loss of that part.
+    pub(crate) unapplied_until: Option<Zxid>,
     /// Whether the sessions belong to the link that has ended, as on Java leaders and on followers that serve observers.
     owned_by_link: bool,
     /// Until when other servers may hold their clients, whom they would lose if they were sent the whole tree.
@@ -62,6 +65,11 @@ impl Holding {
     pub(crate) fn deadline(&self) -> Option<Millis> {
         self.hold.map(|hold| hold.check_at)
     }
+
+    /// Returns when a Java server would have closed the connections, if clients are held.
+    pub(crate) fn since(&self) -> Option<Millis> {
+        self.hold.map(|hold| hold.since)
+    }
 }
 
 impl<O: Outside> Member<O> {
@@ -87,8 +95,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Holds or disconnects the clients of the role that has just ended.
-    pub(crate) fn hold_clients(&mut self, out: &mut O, ended: MemberRole) {
+    /// Holds or disconnects the clients of the role that has just ended. A Java server would have served until `since`.
+    pub(crate) fn hold_clients(&mut self, out: &mut O, ended: MemberRole, since: Millis) {
         if self.holding.hold.is_some() {
             // An attempt to take a role has failed. That does not prolong the hold.
             return;
@@ -102,10 +110,6 @@ impl<O: Outside> Member<O> {
         let now = out.host().mono();
         let is_planned = self.holding.parked.is_some();
         self.park_requests(now);
-        let since = match self.has(Fault::HoldsLessThanJava) {
-            true => now,
-            false => self.end_of_patience(ended == MemberRole::Leader, now),
-        };
         self.holding.hold = Some(Hold {
             since,
             is_planned,
@@ -118,11 +122,7 @@ impl<O: Outside> Member<O> {
         let has_master = ended == MemberRole::Observer && self.config.observer_master_port.is_some();
         self.holding.owned_by_link = has_master || !self.room_reports.has_zebu_leader();
         let bytes_max = WITHHELD_BYTES_MAX.min(self.config.unlogged_bytes_max);
-        let abandoned = out.host().read(|replica, outputs| {
-            // Java would answer, and an idle client gives up after a third of its timeout without an answer.
-            replica.leases().answer_pings_until(since);
-            self.node.hold_clients(bytes_max, outputs)
-        });
+        let abandoned = out.host().read(|_, outputs| self.node.hold_clients(bytes_max, outputs));
         out.host().abandoned(abandoned);
         if self.has(Fault::ForgetsHeldWatches) {
             out.host().forget_all_watches();
@@ -176,6 +176,14 @@ impl<O: Outside> Member<O> {
         for conn in closed {
             self.disconnected(out, conn);
         }
+    }
+
+    /// Applies the part of the log that was left unapplied for the held clients, but nothing after `end`.
+    pub(crate) fn apply_log(&mut self, out: &mut O, end: Option<Zxid>) -> Result<(), Stopped> {
+        if let Some(last) = self.holding.unapplied_until.take() {
+            self.node.committed(end.map_or(last, |end| end.min(last)));
+        }
+        self.commit(out)
     }
 
     /// Disconnects the held clients before the tree is replaced: their watches would miss changes, and their output may

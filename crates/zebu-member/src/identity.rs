@@ -28,6 +28,7 @@ impl<O: Outside> Member<O> {
                     self.stop_serving(out);
                 }
                 self.end_hold(out, Loss::NotServing);
+                self.apply_log(out, None)?;
                 out.note(Event::Refused(mismatch));
             }
         }

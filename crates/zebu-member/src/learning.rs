@@ -100,7 +100,8 @@ impl<O: Outside> Member<O> {
         messages: Vec<LeaderMessage<Bytes>>,
     ) -> Result<(), Stopped> {
         if self.is_connection(connection) {
-            self.leader_heard(out.host().mono());
+            let now = out.host().mono();
+            self.leader_heard(out, now);
         }
         // Pass consecutive proposals and commits to the replication state machine (`Peer`) in one batch.
         let mut run = Vec::with_capacity(messages.len());
@@ -217,6 +218,7 @@ impl<O: Outside> Member<O> {
 
     fn replace_tree(&mut self, out: &mut O, tree: Tree, is_fuzzy: bool) {
         self.end_hold_for_new_tree(out);
+        self.holding.unapplied_until = None;
         out.replace_tree(tree);
         let node = &mut self.node;
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
@@ -287,7 +289,7 @@ impl<O: Outside> Member<O> {
                 self.node.committed(zxid);
             }
             LearnerEffect::Serve(epoch) => {
-                self.commit(out)?;
+                self.apply_log(out, None)?;
                 let role = match self.peer.is_observer() {
                     true => MemberRole::Observer,
                     false => MemberRole::Follower,

@@ -479,7 +479,7 @@ impl<O: Outside> Member<O> {
         if due.is_some_and(|due| due <= now) {
             self.note_transfers(out, now);
             self.turn_early_clients_away(out, now);
-            self.read_only_if_due(out, now);
+            self.read_only_if_due(out, now)?;
             // Check the replication timeouts before expiring sessions, so that a leader that has lost its quorum during
             // a long stall steps down instead of expiring them.
             self.ask_peer(out, Peer::tick)?;
@@ -612,6 +612,7 @@ impl<O: Outside> Member<O> {
             Effect::Identity(effect) => return self.keep_identity(out, effect),
             Effect::OpenQuorumPort => {
                 self.end_search(out);
+                self.apply_log(out, None)?;
                 self.duty = Duty::Leading(Leading::default());
                 out.note(Event::Elected);
                 out.open_port(LearnerPort::Quorum);

@@ -92,9 +92,13 @@ impl<O: Outside> Member<O> {
             return self.look(out, recent.last(), Some(recent));
         }
         let last = self.node.last_prepared();
-        self.node.committed(last);
-        self.commit(out)?;
-        self.look(out, self.node.applied(), None)
+        self.holding.unapplied_until = Some(last);
+        // The list of servers in the tree must match the log.
+        let has_clients = self.holding.since().is_some() && self.node.has_connections();
+        if !has_clients || self.peer.members().is_changing() || self.has(Fault::AppliesLogEarly) {
+            self.apply_log(out, None)?;
+        }
+        self.look(out, last, None)
     }
 
     /// Starts looking for a leader. `last` is the last transaction in this server's history.
@@ -104,7 +108,8 @@ impl<O: Outside> Member<O> {
         let lacks_room = out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono());
         self.peer.yield_leadership(lacks_room || self.has_handed_over);
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
-        let read_only_at = out.host().mono().plus(grace_ms);
+        let now = out.host().mono();
+        let read_only_at = self.holding.since().map_or(now, |since| since.max(now)).plus(grace_ms);
         self.duty = Duty::Looking(Looking {
             read_only_at: self.config.read_only_mode.then_some(read_only_at),
         });
@@ -134,12 +139,16 @@ impl<O: Outside> Member<O> {
     /// transactions without logging them and later sends them to learners (ZOOKEEPER-3526).
     ///
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
-    pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) {
-        let Duty::Looking(looking) = &mut self.duty else { return };
-        if looking.read_only_at.take_if(|at| *at <= now).is_some() && self.peer.refusal().is_none() {
+    pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) -> Result<(), Stopped> {
+        if let Duty::Looking(looking) = &mut self.duty
+            && looking.read_only_at.take_if(|at| *at <= now).is_some()
+            && self.peer.refusal().is_none()
+        {
+            self.apply_log(out, None)?;
             self.serve(out, MemberRole::ReadOnly, None, Node::begin_reading);
             self.release_early_clients(out);
         }
+        Ok(())
     }
 
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
@@ -199,9 +208,12 @@ impl<O: Outside> Member<O> {
             self.early_clients.leader_lost(out.host().mono());
         }
         let ended = core::mem::replace(&mut self.role, MemberRole::Looking);
+        let since = self.end_of_patience(ended, out.host().mono());
+        if self.holding.since().is_none() {
+            out.host().change(|replica, _, _| replica.hold(since));
+        }
         out.note(Event::Role(MemberRole::Looking));
-        out.host().change(|replica, _, _| replica.set_serving(false));
-        self.hold_clients(out, ended);
+        self.hold_clients(out, ended, since);
     }
 
     /// Ends the wait for all clients that connected while there was no leader. If the server is now ready for clients,

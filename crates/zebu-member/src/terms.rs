@@ -141,6 +141,9 @@ impl<O: Outside> Member<O> {
             let offers = &mut self.agreements.offers;
             offers.retain(|id, _| self.peer.has_learner(*id));
             offers.insert(id, info.protocol_version);
+            if info.protocol_version & HOLDS_CLIENTS != 0 {
+                self.peer.prefer_truncation(id);
+            }
         }
     }
 

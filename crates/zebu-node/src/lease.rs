@@ -13,26 +13,29 @@ pub struct Confirmation {
     pub at: Millis,
     /// Whether that leader extends the sessions of a server that stops reporting.
     pub has_grace: bool,
-    /// How old a confirmation gets on a healthy link. No lease is shorter, or a long link could not serve short sessions.
+    /// How old a confirmation gets on a healthy link.
     pub usual_age_ms: u64,
-    /// The latest time at which the leader is known to have had no quorum, and so could let no session expire.
-    pub leaderless_at: Millis,
 }
+
+/// Under a leader that gives grace, no session expires sooner than this after a confirmation, however short its timeout.
+/// It is also the time for a client to reach another server: the Java client first sleeps for up to a second.
+pub(crate) const GRACE_MS: u64 = 1500;
 
 impl Confirmation {
     /// Returns until when a session with this timeout cannot have expired elsewhere.
     #[must_use]
     pub fn end_of_lease(self, timeout_ms: u64) -> Millis {
-        // With grace, and under any later leader, the session lives for its whole timeout. A tenth is a margin for delays.
-        let plain_ms = plain_lease_ms(timeout_ms);
-        let lease_ms = if self.has_grace {
-            timeout_ms - timeout_ms / 10
-        } else {
-            plain_ms
-        };
-        let confirmed = self.at.plus(lease_ms.max(self.usual_age_ms));
-        confirmed.max(self.leaderless_at.plus(plain_ms))
+        self.at.plus(match self.has_grace {
+            // On a long link, the lease of a short session must last until the next confirmation.
+            true => full_lease_ms(timeout_ms).max(self.usual_age_ms.min(GRACE_MS)),
+            false => plain_lease_ms(timeout_ms),
+        })
     }
+}
+
+/// With grace, and under any later leader, a session lives for its whole timeout. A tenth is a margin for delays.
+pub(crate) const fn full_lease_ms(timeout_ms: u64) -> u64 {
+    timeout_ms - timeout_ms / 10
 }
 
 /// Returns the length of a lease under a leader that gives no grace.
@@ -50,8 +53,6 @@ pub struct Leases {
     at: AtomicU64,
     has_grace: AtomicBool,
     usual_age_ms: AtomicU64,
-    leaderless_at: AtomicU64,
-    pings_until: AtomicU64,
 }
 
 impl Leases {
@@ -60,8 +61,6 @@ impl Leases {
             at: AtomicU64::new(u64::MAX),
             has_grace: AtomicBool::new(false),
             usual_age_ms: AtomicU64::new(0),
-            leaderless_at: AtomicU64::new(0),
-            pings_until: AtomicU64::new(0),
         }
     }
 
@@ -72,8 +71,6 @@ impl Leases {
         };
         self.has_grace.store(confirmation.has_grace, Ordering::Relaxed);
         self.usual_age_ms.store(confirmation.usual_age_ms, Ordering::Relaxed);
-        self.leaderless_at
-            .store(confirmation.leaderless_at.0, Ordering::Relaxed);
         self.at.store(confirmation.at.0, Ordering::Relaxed);
     }
 
@@ -84,7 +81,6 @@ impl Leases {
             at: Millis(self.at.load(Ordering::Relaxed)),
             has_grace: self.has_grace.load(Ordering::Relaxed),
             usual_age_ms: self.usual_age_ms.load(Ordering::Relaxed),
-            leaderless_at: Millis(self.leaderless_at.load(Ordering::Relaxed)),
         };
         now <= confirmation.end_of_lease(timeout_ms)
     }
@@ -93,16 +89,5 @@ impl Leases {
     #[must_use]
     pub fn cover(&self, session: &SessionHandle, now: Millis) -> bool {
         self.cover_timeout(session.timeout_ms(), now) || session.is_local()
-    }
-
-    /// Sets until when the pings of held clients are answered.
-    pub fn answer_pings_until(&self, until: Millis) {
-        self.pings_until.store(until.0, Ordering::Relaxed);
-    }
-
-    /// Returns whether a server without a leader answers a ping of this session, with `Replica::answer_held_ping`.
-    #[must_use]
-    pub fn cover_held_ping(&self, session: &SessionHandle, now: Millis) -> bool {
-        now.0 < self.pings_until.load(Ordering::Relaxed) && self.cover(session, now)
     }
 }

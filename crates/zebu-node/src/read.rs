@@ -10,7 +10,7 @@ use zebu_proto::client::{
     ReplyHeader, Request,
 };
 use zebu_proto::jute::{DecodeError, Write};
-use zebu_proto::{AclList, ErrorCode, Id, OpCode, Perms, SessionId, Xid, Zxid};
+use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid};
 use zebu_tree::{LONG_LIST, Listing, NodeView, Tree, access};
 
 use crate::auth;
@@ -24,6 +24,8 @@ use crate::watch::{WatchMode, WatchTable, event_frame};
 pub struct Replica {
     pub(crate) tree: Tree,
     is_serving: bool,
+    /// Until when the reads of held clients are answered. Any change of the tree ends this.
+    pub(crate) held_reads_until: Millis,
     /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
     leases: Leases,
@@ -113,6 +115,7 @@ impl Replica {
         Self {
             tree,
             is_serving: true,
+            held_reads_until: Millis(0),
             led_from: AtomicI64::new(0),
             leases: Leases::new(),
             memory: MemoryShares::UNLIMITED,
@@ -123,12 +126,6 @@ impl Replica {
     #[must_use]
     pub const fn leases(&self) -> &Leases {
         &self.leases
-    }
-
-    /// Appends the reply to a ping that arrives while the server has no leader. The reply has no zxid, because the tree
-    /// may contain transactions that will be taken back, and some clients remember the zxid of every reply.
-    pub fn answer_held_ping(xid: Xid, out: &mut Rope) {
-        out.reply(ReplyHeader::ok(xid, Zxid(-1)), |_| {});
     }
 
     /// Limits the memory for watches. At the limit, a read that would add a watch fails with `NotReadOnly`.
@@ -143,9 +140,21 @@ impl Replica {
         self.is_serving
     }
 
+    /// Returns whether the reads of connected clients are answered although the server does not serve.
+    #[must_use]
+    pub fn answers_held_reads(&self, now: Millis) -> bool {
+        !self.is_serving && now < self.held_reads_until
+    }
+
     /// Sets whether clients may read this state.
     pub const fn set_serving(&mut self, is_serving: bool) {
         self.is_serving = is_serving;
+    }
+
+    /// Stops serving, except for the reads of connected clients until `reads_until`, or until the tree changes.
+    pub const fn hold(&mut self, reads_until: Millis) {
+        self.is_serving = false;
+        self.held_reads_until = reads_until;
     }
 
     /// Records the first zxid of the epoch that this server leads, or [`Zxid::ZERO`] if this server does not lead.
@@ -165,6 +174,7 @@ impl Replica {
 
     /// Replaces the tree. Returns the old tree so that the caller can choose when to drop it, which can be slow.
     pub const fn replace(&mut self, tree: Tree) -> Tree {
+        self.held_reads_until = Millis(0);
         core::mem::replace(&mut self.tree, tree)
     }
 

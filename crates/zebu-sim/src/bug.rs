@@ -187,6 +187,8 @@ pub enum Bug {
     AnyDoubtTrusted,
     /// A leader counts the time in which it had no quorum against the sessions of absent learners.
     ExpiredWithoutQuorum,
+    /// A server that holds clients applies the uncommitted end of its log before it knows the next leader.
+    UncommittedAppliedEarly,
     /// A leader accepts writes even though its disk is nearly full.
     RoomIgnored,
     /// A server whose disk was nearly full refuses writes until it is restarted.
@@ -262,6 +264,7 @@ impl Bug {
             Self::DoubtsIgnored => Some(Fault::IgnoresDoubts),
             Self::AnyDoubtTrusted => Some(Fault::TrustsAnyDoubt),
             Self::ExpiredWithoutQuorum => Some(Fault::ExpiresWithoutQuorum),
+            Self::UncommittedAppliedEarly => Some(Fault::AppliesLogEarly),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
             _ => None,
         }
@@ -292,7 +295,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 90] = [
+    pub const ALL: [Self; 91] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -369,6 +372,7 @@ impl Bug {
         Self::DoubtsIgnored,
         Self::AnyDoubtTrusted,
         Self::ExpiredWithoutQuorum,
+        Self::UncommittedAppliedEarly,
         Self::RoomIgnored,
         Self::RoomUnnoticed,
         Self::LowLeaderGivesUp,

@@ -31,7 +31,8 @@
 //!   if there is no such quorum.
 //! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
 //! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
-//! * I16: a held connection receives only replies to pings. It is closed in time, and if its session has moved or ended.
+//! * I16: a held connection receives nothing that is uncommitted. It is closed in time, and if its session has moved or
+//!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a

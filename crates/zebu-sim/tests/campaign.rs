@@ -384,6 +384,7 @@ fn every_injectable_bug_is_covered() {
         Bug::DoubtsIgnored,
         Bug::AnyDoubtTrusted,
         Bug::ExpiredWithoutQuorum,
+        Bug::UncommittedAppliedEarly,
         Bug::ForeignVotesCounted,
         Bug::OtherHistoryFollowed,
         Bug::UnknownHistoryDeleted,

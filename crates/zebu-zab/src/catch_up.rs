@@ -134,6 +134,8 @@ pub(crate) struct CatchUp {
     /// Transactions after this zxid were sent to the learner as proposals, so they are in its log. Earlier transactions
     /// may be only in its snapshot. `None` if unknown.
     logged_after: Option<Zxid>,
+    /// See [`crate::Peer::prefer_truncation`].
+    pub(crate) prefers_truncation: bool,
     /// The synchronization method, and the zxid that the learner will reach once it has received everything sent so
     /// far. `None` until the method has been chosen.
     sent: Option<(SyncKind, Zxid)>,
@@ -154,6 +156,7 @@ impl CatchUp {
             learner,
             last_zxid,
             logged_after: None,
+            prefers_truncation: false,
             sent: None,
             needed_after: None,
             is_pausing: false,
@@ -189,7 +192,18 @@ impl CatchUp {
         if plan == SyncPlan::Older && may_read {
             return self.read(self.last_zxid, committed);
         }
+        let plan = self.or_truncation(plan, committed.recent.last_until(self.last_zxid));
         self.start(plan, Vec::new(), committed, out)
+    }
+
+    /// Replaces a snapshot for a learner that prefers a truncation. `common` is this server's last transaction that is not
+    /// after the learner's last one. What the learner has beyond it was never committed.
+    fn or_truncation(&self, plan: SyncPlan, common: Zxid) -> SyncPlan {
+        let has_tail = self.last_zxid.counter() != 0 && Zxid::ZERO < common && common < self.last_zxid;
+        match plan {
+            SyncPlan::Snapshot if self.prefers_truncation && has_tail => SyncPlan::Truncate { to: common },
+            plan => plan,
+        }
     }
 
     /// Sends an empty DIFF to a learner that is already up to date. Unlike `begin`, this does not look up the learner's
@@ -209,7 +223,10 @@ impl CatchUp {
         let Some((_, sent)) = self.sent else {
             let plan = part
                 .as_ref()
-                .map_or(SyncPlan::Snapshot, |part| part.plan(self.last_zxid));
+                .map_or(SyncPlan::Snapshot, |part| match part.continues(part.before) {
+                    true => self.or_truncation(part.plan(self.last_zxid), part.before),
+                    false => part.plan(self.last_zxid),
+                });
             let entries = part.map_or_else(Vec::new, |part| part.entries);
             return self.start(plan, entries, committed, out);
         };

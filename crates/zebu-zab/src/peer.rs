@@ -522,6 +522,14 @@ impl Peer {
         }
     }
 
+    /// Lets this leader cut back a learner's log instead of sending the tree. The learner must ask for the tree if its log
+    /// lacks the transaction at which it is to be cut, as zebu's learners do.
+    pub fn prefer_truncation(&mut self, id: LearnerId) {
+        if let Role::Leading(leader) = &mut self.role {
+            leader.prefer_truncation(id);
+        }
+    }
+
     /// Sends the next pings to the learners no later than `at`.
     pub fn ping_by(&mut self, at: Millis) {
         match &mut self.role {

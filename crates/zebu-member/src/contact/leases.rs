@@ -43,28 +43,15 @@ impl<O: Outside> Member<O> {
 
     /// Renews the leases up to a time that a round of pings has confirmed, and notes how long that has taken.
     pub(super) fn take_confirmation(&mut self, out: &mut O, at: Millis) {
-        let Some(contact) = self
+        if let Some(contact) = self
             .contact
             .as_mut()
             .filter(|contact| contact.confirmed_at() != Some(at))
-        else {
-            return;
-        };
-        let now = out.host().mono();
-        let was_late = contact.is_late(now);
-        contact.lag.add(now.since(at), now);
-        self.confirm(out, Some(at));
-        if was_late && self.role == MemberRole::Leader {
-            self.renew_grace(now);
+        {
+            let now = out.host().mono();
+            contact.lag.add(now.since(at), now);
+            self.confirm(out, Some(at));
         }
-    }
-
-    /// Renews the leases up to a time at which the leader had no quorum.
-    pub(super) fn renew_without_leader(&mut self, out: &mut O, at: Millis) {
-        if let Some(confirmation) = self.contact.as_mut().and_then(|contact| contact.confirmation.as_mut()) {
-            confirmation.leaderless_at = confirmation.leaderless_at.max(at);
-        }
-        self.publish_leases(out);
     }
 
     fn confirm(&mut self, out: &mut O, at: Option<Millis>) {
@@ -74,15 +61,14 @@ impl<O: Outside> Member<O> {
             at,
             has_grace,
             usual_age_ms: contact.usual_age_ms(),
-            leaderless_at: contact.confirmation.map_or(Millis(0), |before| before.leaderless_at),
         });
         self.publish_leases(out);
     }
 
-    fn publish_leases(&self, out: &mut O) {
+    pub(super) fn publish_leases(&self, out: &mut O) {
         if let Some(contact) = self.contact.as_ref().filter(|_| !self.has(Fault::IgnoresLeases)) {
             out.host()
-                .read(|replica, _| replica.leases().confirm(contact.confirmation));
+                .read(|replica, _| replica.leases().confirm(contact.basis_of_leases()));
         }
     }
 
@@ -145,16 +131,14 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Extends the sessions of the absent learners again, because this leader had no quorum until now. The doubts of the
-    /// other voters may have renewed their leases, but only until `syncLimit` made them leave.
-    fn renew_grace(&mut self, now: Millis) {
-        let is_denied = self.has(Fault::ExpiresWithoutQuorum);
-        let Some(contact) = self.contact.as_mut().filter(|_| !is_denied) else {
+    /// Extends the sessions of an absent learner again, or of all, because doubts may have renewed their leases until now.
+    pub(super) fn renew_grace(&self, learner: Option<LearnerKey>, now: Millis) {
+        let Some(contact) = self.contact.as_ref().filter(|_| !self.has(Fault::ExpiresWithoutQuorum)) else {
             return;
         };
-        let times = contact.times;
         for (key, last) in &contact.last_reports {
-            if (times.pause_ms()..2 * times.sync_ms).contains(&now.since(last.at)) {
+            // After `syncLimit`, the learner has left.
+            if learner.is_none_or(|learner| learner == *key) && now.since(last.at) < 2 * contact.times.sync_ms {
                 self.node.give_grace(*key, last.at, now, now);
             }
         }

@@ -15,9 +15,9 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Confirmation, Host, LearnerKey, Stopped};
+use zebu_node::{Confirmation, Host, LearnerKey, REPORT_GAP_MS_MAX, Stopped};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
-use zebu_proto::{Millis, Zxid};
+use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId};
 
 use self::beat::Beat;
@@ -54,6 +54,8 @@ pub(crate) struct Contact {
     opinions: Opinions,
     /// It outlasts a role, because connections do.
     confirmation: Option<Confirmation>,
+    /// The latest time at which the doubts of the voters left the leader no quorum.
+    leaderless_at: Millis,
     /// How old confirmations are when they arrive.
     lag: Least,
     pub(crate) disk: DiskTime,
@@ -78,10 +80,8 @@ impl Link {
         Some(Millis(time.0.saturating_sub(arrived.since(own))))
     }
 
-    /// Returns the observer's last report that its master had passed on by the master's own confirmation.
-    fn relayed_confirmation(&self, own: Millis) -> Option<Millis> {
-        let relayed = self.reports.iter().rfind(|(_, arrived)| *arrived < own);
-        relayed.map(|(time, _)| *time)
+    fn last_report_before(&self, end: Millis) -> Option<(Millis, Millis)> {
+        self.reports.iter().rfind(|(_, arrived)| *arrived < end).copied()
     }
 }
 
@@ -100,6 +100,23 @@ impl Contact {
 
     fn confirmed_at(&self) -> Option<Millis> {
         self.confirmation.map(|confirmation| confirmation.at)
+    }
+
+    /// Returns what this observer master, confirmed up to `own`, can confirm to an observer.
+    fn confirmation_for_observer(&self, link: &Link, own: Millis) -> Option<Millis> {
+        let (time, arrived) = link.last_report_before(own)?;
+        // The leader will extend the observer's sessions only if it knew them as active when the master's reports stopped.
+        let is_renewed = self.leaderless_at > own && own.since(arrived) <= self.times.pause_ms();
+        let renewed = link.last_report_before(self.leaderless_at).filter(|_| is_renewed);
+        Some(renewed.map_or(time, |(time, _)| time))
+    }
+
+    /// Returns the confirmation, or what doubts have made of it.
+    fn basis_of_leases(&self) -> Option<Confirmation> {
+        self.confirmation.map(|confirmation| Confirmation {
+            at: confirmation.at.max(self.leaderless_at),
+            ..confirmation
+        })
     }
 
     fn usual_age_ms(&self) -> u64 {
@@ -125,7 +142,7 @@ impl Contact {
 
     /// Returns when the lease of the shortest session ends.
     fn first_lapse(&self) -> Option<Millis> {
-        Some(self.confirmation?.end_of_lease(self.times.session_ms_min))
+        Some(self.basis_of_leases()?.end_of_lease(self.times.session_ms_min))
     }
 
     /// Raises the limit for silence to twice the time of an election. With slow disks or long links, replacing the leader
@@ -212,6 +229,7 @@ impl<O: Outside> Member<O> {
             last_reports: BTreeMap::new(),
             opinions: Opinions::default(),
             confirmation: None,
+            leaderless_at: Millis(0),
             lag: Least::new(times.beat_ms / 2),
             disk: DiskTime::default(),
             checked_at: Millis(0),
@@ -224,6 +242,17 @@ impl<O: Outside> Member<O> {
         if let Some(contact) = &mut self.contact {
             contact.disk.probed(now);
         }
+    }
+
+    /// Returns whether a follower has missed so many beats that nobody should count on it.
+    pub(crate) fn is_unheard(&self, sid: Sid) -> bool {
+        let (Some(contact), Some(leader)) = (&self.contact, self.peer.as_leader()) else {
+            return false;
+        };
+        let limit_ms = contact.times.pause_ms().max(REPORT_GAP_MS_MAX);
+        let is_unheard = |link: &Link| !link.reports.is_empty() && contact.checked_at.since(link.heard_at) > limit_ms;
+        let mut links = contact.learners.iter();
+        links.any(|(id, link)| leader.sid_of(*id) == Some(sid) && is_unheard(link))
     }
 
     /// Closes the connections whose leases have ended, and gives up on silent servers.
@@ -291,18 +320,16 @@ impl<O: Outside> Member<O> {
     // The link to the leader.
 
     /// Notes that messages of the leader have arrived.
-    pub(crate) fn leader_heard(&mut self, now: Millis) {
-        if let Some(contact) = &mut self.contact
-            && let Some(link) = &mut contact.leader
-        {
+    pub(crate) fn leader_heard(&mut self, out: &mut O, now: Millis) {
+        if let Some(link) = self.contact.as_mut().and_then(|contact| contact.leader.as_mut()) {
             link.heard_at = now;
-            contact.opinions = Opinions::default();
+            self.end_doubts(out);
         }
     }
 
     /// Notes that a part of a long message has arrived. The leader's pings wait behind it, so show a sign of life.
     pub(crate) fn leader_partly_heard(&mut self, out: &mut O, now: Millis) {
-        self.leader_heard(now);
+        self.leader_heard(out, now);
         if let Some(contact) = self.contact.as_ref().filter(|contact| contact.leader.is_some()) {
             send_up(out, contact.beat(None));
         }
@@ -363,6 +390,13 @@ impl<O: Outside> Member<O> {
 
     /// Notes what a learner's message says about contact. Returns whether the message has no other purpose.
     pub(crate) fn take_learners_beat(&mut self, out: &mut O, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
+        let now = out.host().mono();
+        match message {
+            LearnerMessage::Ping { zxid, .. } if self.take_name(*zxid, now) => return true,
+            // A voter that has left meanwhile no longer knows whose doubts it has answered.
+            LearnerMessage::FollowerInfo { .. } if self.postponed_expiry(now).is_some() => self.renew_grace(None, now),
+            _ => {}
+        }
         let Some(contact) = &mut self.contact else { return false };
         match message {
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
@@ -414,7 +448,7 @@ impl<O: Outside> Member<O> {
         } else {
             let is_relayed = self.role != MemberRole::Leader && !self.has(Fault::ConfirmsUnrelayed);
             let confirmation = contact.confirmed_at().and_then(|own| match is_relayed {
-                true => link.relayed_confirmation(own),
+                true => contact.confirmation_for_observer(link, own),
                 // No other leader can be elected without one of the two.
                 false if self.is_quorum_with(id) => link.reports.back().map(|(time, _)| *time),
                 false => link.confirmation(own),

@@ -1,27 +1,32 @@
 //! Replaces a silent leader, but only if enough servers miss it.
 //!
 //! A learner that left on its own would gain nothing, and its clients would have to wait until it is back. So it stays, and
-//! sends [`Doubt`]s. They also renew the leases: a leader that no quorum hears can let no session expire.
+//! sends [`Doubt`]s. They also renew the leases: a leader that no quorum hears can let no session expire. When a voter hears
+//! the leader again, it first names the learners whose doubts it has answered, and the leader extends their sessions.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use zebu_node::{Host as _, Stopped};
+use zebu_node::{Host as _, LearnerKey, Stopped};
 use zebu_proto::quorum::{Notification, PeerState};
-use zebu_proto::{Epoch, Millis, Sid};
+use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_zab::Outgoing;
 
 use super::doubt::Doubt;
+use super::{Contact, send_up};
 use crate::fault::Fault;
 use crate::member::Member;
-use crate::outside::Outside;
+use crate::outside::{MemberRole, Outside};
 
-/// What the voters have said since this learner last heard its leader.
+/// The zxids of the pings that name a learner. The first one names the server 0.
+const NAMES: core::ops::Range<i64> = i64::MIN + (1 << 59)..i64::MIN + (1 << 60);
+
+/// What the other servers have said since this learner last heard its leader.
 #[derive(Debug, Default)]
 pub(super) struct Opinions {
     /// The voters that have left the leader, or would leave it.
     against: BTreeSet<Sid>,
-    /// The last doubt of each voter that does not hear the leader either.
+    /// The last doubt of each learner that does not hear the leader either.
     doubts: BTreeMap<Sid, Doubt>,
     /// When this learner may send its next doubts.
     next_at: Millis,
@@ -48,9 +53,7 @@ impl<O: Outside> Member<O> {
         }
         let would_leave = is_silent && may_leave;
         let is_news = would_leave && contact.opinions.against.insert(self.config.sid);
-        // The doubts of an observer renew no lease. It only asks whether the voters have another leader.
-        let has_doubts = would_leave || contact.is_quiet(link, now) && !self.peer.is_observer();
-        if is_news || has_doubts && now >= contact.opinions.next_at {
+        if is_news || (would_leave || contact.is_quiet(link, now)) && now >= contact.opinions.next_at {
             contact.opinions.next_at = now.plus(contact.times.beat_ms.div_ceil(2));
             self.send_doubts(out, would_leave, now);
         }
@@ -61,7 +64,10 @@ impl<O: Outside> Member<O> {
         let (Some(contact), Some((leader, epoch))) = (&self.contact, self.leader_and_epoch()) else {
             return;
         };
-        for to in self.peer.members().voters() {
+        // Observers get doubts only as answers.
+        let mut receivers = self.peer.members().voters();
+        receivers.extend(contact.opinions.doubts.keys());
+        for to in receivers {
             let echo = contact.opinions.doubts.get(&to).map_or(Millis(0), |doubt| doubt.time);
             let notification = Doubt::new(leader, epoch, now).with(would_leave, echo).encode();
             // The leader is asked only at the end, or it would have to work through all doubts after a pause.
@@ -77,15 +83,16 @@ impl<O: Outside> Member<O> {
 
     /// Notes what a notification says about this learner's leader.
     pub(crate) fn note_opinion(&mut self, out: &mut O, from: Sid, notification: &Notification) {
-        let (now, is_voter) = (out.host().mono(), self.peer.members().is_voter(from));
+        let (now, members) = (out.host().mono(), self.peer.members());
+        let is_member = members.is_voter(from) || members.committed().members.contains_key(&from);
         let (Some((leader, epoch)), Some(contact)) =
-            (self.leader_and_epoch(), self.contact.as_mut().filter(|_| is_voter))
+            (self.leader_and_epoch(), self.contact.as_mut().filter(|_| is_member))
         else {
             return;
         };
         let Notification { state, vote, .. } = *notification;
         let is_against = match Doubt::decode(notification) {
-            Some(doubt) if doubt.is_about(leader, epoch) => {
+            Some(doubt) if doubt.is_about(leader, epoch) && name_of(from).is_some() => {
                 contact.opinions.doubts.insert(from, doubt);
                 doubt.would_leave
             }
@@ -112,18 +119,51 @@ impl<O: Outside> Member<O> {
         };
         // An echo from before the leader was last heard belongs to an earlier silence.
         let is_current = |at: &Millis| contact.leader.as_ref().is_some_and(|link| link.heard_at < *at) && *at <= now;
-        let echoes = doubts.values().map(|doubt| doubt.echo);
-        if let Some(at) = echoes.filter(is_current).filter(leaves_no_quorum).max() {
-            self.renew_without_leader(out, at);
+        let echoes = doubts.iter().filter(|(sid, _)| members.is_voter(**sid));
+        let renewed = echoes
+            .map(|(_, doubt)| doubt.echo)
+            .filter(is_current)
+            .filter(leaves_no_quorum)
+            .max();
+        if let (Some(at), Some(contact)) = (renewed, &mut self.contact) {
+            contact.leaderless_at = contact.leaderless_at.max(at);
+            self.publish_leases(out);
         }
+    }
+
+    /// Forgets the doubts, because the leader was heard. Names their senders first, before any answer to that leader.
+    pub(super) fn end_doubts(&mut self, out: &mut O) {
+        let Some(contact) = &mut self.contact else { return };
+        let opinions = core::mem::take(&mut contact.opinions);
+        // Without doubts of its own, this server has renewed no lease. The doubts of an observer renew none.
+        if opinions.next_at > Millis(0) && self.agreements.has_terms() && !self.peer.is_observer() {
+            let names = opinions.doubts.keys().filter_map(|sid| name_of(*sid));
+            names.for_each(|zxid| send_up(out, zxid));
+        }
+    }
+
+    /// Handles a learner's ping if it names a server, and returns whether it does.
+    pub(super) fn take_name(&self, zxid: Zxid, now: Millis) -> bool {
+        let is_name = NAMES.contains(&zxid.0);
+        if is_name && self.role == MemberRole::Leader {
+            self.renew_grace(Some(LearnerKey(zxid.0.abs_diff(NAMES.start))), now);
+        }
+        is_name
     }
 
     /// Returns until when a Java server would have stayed in the role that ends now. It would have ended too, unless the
     /// cause is a silence.
-    pub(crate) fn end_of_patience(&self, was_leader: bool, now: Millis) -> Millis {
-        let contact = self.contact.as_ref();
-        let contact = contact.filter(|contact| (was_leader || contact.leader.is_some()) && contact.is_overdue(now));
+    pub(crate) fn end_of_patience(&self, ended: MemberRole, now: Millis) -> Millis {
+        let may_hold = self.config.hold_clients_ms > 0 && !self.has(Fault::HoldsLessThanJava);
+        let has_beats = |contact: &&Contact| ended == MemberRole::Leader || contact.leader.is_some();
+        let contact = self.contact.as_ref().filter(has_beats);
+        let contact = contact.filter(|contact| may_hold && contact.is_overdue(now));
         let until = contact.and_then(|contact| Some(contact.confirmed_at()?.plus(contact.times.sync_ms)));
         until.map_or(now, |until| until.max(now))
     }
+}
+
+fn name_of(sid: Sid) -> Option<Zxid> {
+    let zxid = NAMES.start.checked_add(sid.0)?;
+    NAMES.contains(&zxid).then_some(Zxid(zxid))
 }

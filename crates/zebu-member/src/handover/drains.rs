@@ -207,7 +207,7 @@ impl<O: Outside> Member<O> {
     fn judge_drain(&self, spared: Sid, leader_stays: bool) -> DrainAnswer {
         let followers = self.peer.as_leader().map(Leader::followers_by_progress);
         let mut staying = followers.unwrap_or_default();
-        staying.retain(|sid| *sid != spared);
+        staying.retain(|sid| *sid != spared && !self.is_unheard(*sid));
         staying.extend(leader_stays.then_some(self.config.sid));
         self.handover.judge_drain(self.peer.members(), &staying)
     }

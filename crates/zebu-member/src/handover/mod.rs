@@ -189,7 +189,8 @@ impl<O: Outside> Member<O> {
         if self.is_handing_over() || leader.is_retired() || members.is_changing() || self.node.is_restoring() {
             return Err(MoveRefusal::Busy);
         }
-        let followers = leader.followers_by_progress();
+        let mut followers = leader.followers_by_progress();
+        followers.retain(|sid| !self.is_unheard(*sid));
         let takes_part = |sid| followers.contains(&sid) && self.handover.pause_of(sid).is_some();
         let able = || followers.iter().copied().filter(|sid| self.may_succeed(*sid));
         // Among equal histories, the highest id wins an election.

@@ -124,6 +124,7 @@ impl<C: Connection> Node<C> {
         let InFlight { record, requester } = in_flight;
         let zxid = record.header.zxid;
         let common = &mut self.common;
+        replica.held_reads_until = Millis(0);
         if matches!(self.duty, Duty::Looking) && zxid.epoch() <= common.hold.epoch {
             common.hold.end_of_epoch = zxid;
             if let Some(key) = common.clients.confirm_syncs_before(record, common.hold.epoch) {

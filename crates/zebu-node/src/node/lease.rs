@@ -7,11 +7,9 @@ use zebu_proto::{Millis, SessionId};
 use super::hold_report::Loss;
 use super::{LearnerKey, Node, Now};
 use crate::connection::{Close, ConnId, Connection, Outputs};
+use crate::lease::GRACE_MS;
 use crate::read::Replica;
 use crate::session::SessionHandle;
-
-/// Time for a client to reach another server after its lease has ended. The Java client first sleeps for up to a second.
-const RECONNECT_MS: u64 = 1500;
 
 impl<C: Connection> Node<C> {
     /// Closes the connections whose lease has ended, and returns them.
@@ -61,7 +59,7 @@ impl<C: Connection> Node<C> {
         now: Millis,
     ) -> Vec<(SessionId, u64)> {
         let extend = |session: &SessionHandle| {
-            session.touch(restart.plus(RECONNECT_MS));
+            session.touch(restart.plus(GRACE_MS));
             (session.id(), session.timeout_ms())
         };
         self.sessions()

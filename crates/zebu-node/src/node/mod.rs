@@ -30,6 +30,7 @@ use self::withheld::Withheld;
 use crate::connection::{Close, Connection, Outputs};
 use crate::container::ContainerConfig;
 use crate::host::Host;
+use crate::lease::{GRACE_MS, full_lease_ms};
 use crate::log_batch::LogBatch;
 use crate::read::Replica;
 use crate::room::Shortage;
@@ -328,6 +329,13 @@ impl<C: Connection> Node<C> {
             "a leader must have applied its whole history"
         );
         common.begin_role(replica, Some(epoch), now);
+        // The leases of very short sessions may outlast their timeouts.
+        for session in common.clients.sessions.page(None, usize::MAX) {
+            session.touch(
+                now.mono
+                    .plus(GRACE_MS.saturating_sub(full_lease_ms(session.timeout_ms()))),
+            );
+        }
         common.history.digests.trust();
         replica.lead_from(Zxid::epoch_start(epoch));
         common.history.begun = Zxid::epoch_start(epoch);

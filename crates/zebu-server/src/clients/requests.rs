@@ -18,7 +18,6 @@ use crate::state::gate;
 use crate::state::shared::{ServerRole, Shared};
 
 mod authentication;
-mod held;
 mod tally;
 mod throttled;
 
@@ -142,11 +141,12 @@ impl Requests {
             return (0, Flow::Wait);
         }
         self.waits_for_room = None;
-        if shared.role() == ServerRole::Looking {
-            return held::answer_pings(shared, conn, session, bytes);
-        }
         let now_ns = shared.clock.ns();
         let now = Millis(now_ns / 1_000_000);
+        // The node thread wakes or closes the connection.
+        if shared.role() == ServerRole::Looking && !shared.replica.read().answers_held_reads(now) {
+            return (0, Flow::Wait);
+        }
         let throttled_since = self.throttled_since;
         let waited_ms = throttled_since.map(|since| now.since(since));
         let mut turn = Turn {
@@ -348,11 +348,13 @@ impl Turn<'_> {
         if self.conn.closing() == Some(Close::Now) {
             return (0, Flow::Closed);
         }
-        if !held.replica.is_serving() {
+        if !held.replica.is_serving() && !held.replica.answers_held_reads(self.now) {
             return (0, Flow::Wait);
         }
         // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
         if !held.replica.leases().cover(self.handle, self.now) {
+            drop(held);
+            tracing::info!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, "connection closed: its session could soon expire elsewhere, because no leader with a quorum has confirmed it");
             return (0, Flow::Closed);
         }
         let reader = Reader {

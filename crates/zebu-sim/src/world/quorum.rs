@@ -233,6 +233,13 @@ impl World {
         self.at(delay, Event::Deliver(id, is_to_leader, parcel));
     }
 
+    /// Makes what is sent on a connection from now on arrive no sooner than in `ms`.
+    pub(super) fn stall(&mut self, id: LearnerId, ms: u64) {
+        if let Some(link) = self.conns.get_mut(&id) {
+            link.last = link.last.map(|last| last.max(self.now + ms));
+        }
+    }
+
     // Receiving.
 
     pub(super) fn deliver(&mut self, id: LearnerId, is_to_leader: bool, parcel: Parcel) -> Outcome<()> {

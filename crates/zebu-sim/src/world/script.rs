@@ -222,6 +222,13 @@ impl Ensemble {
         self.world.servers[index].unlinked_until = self.world.now + ms;
     }
 
+    /// Holds back for `ms` what a learner and its leader send to each other.
+    pub fn stall_leader_link(&mut self, index: usize, ms: u64) {
+        if let Some(id) = self.world.servers[index].leader_link {
+            self.world.stall(id, ms);
+        }
+    }
+
     /// Delays each message between servers by `ms`, until [`Ensemble::recover`].
     pub const fn lengthen_links(&mut self, ms: u64) {
         self.world.link_ms = ms;

@@ -1,8 +1,7 @@
 //! Connections between clients and servers. This module answers reads, as a real server's connection threads do. It
 //! passes all other requests to the server's protocol code.
 
-use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Replica, Rope, needs_node};
-use zebu_proto::OpCode;
+use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
 use zebu_proto::client::RequestFrame;
 
 use super::*;
@@ -165,15 +164,8 @@ fn receive(machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) -> O
         if !socket.is_idle() || needs_node(frame.op, !machine.is_standalone) {
             break;
         }
-        let is_ping = frame.op == OpCode::Ping.code();
-        if !machine.replica.is_serving() && is_ping && machine.replica.leases().cover_held_ping(&session, now.mono) {
-            let mut rope = Rope::default();
-            Replica::answer_held_ping(frame.xid, &mut rope);
-            machine.outbox.put(socket.id(), rope);
-            rest = &rest[frame.whole.len()..];
-            continue;
-        }
-        if !machine.replica.is_serving() && machine.bug != Some(Bug::HeldReadAnswered) {
+        let answers = machine.replica.is_serving() || machine.replica.answers_held_reads(now.mono);
+        if !answers && machine.bug != Some(Bug::HeldReadAnswered) {
             break;
         }
         if !machine.replica.leases().cover(&session, now.mono) {

@@ -121,8 +121,9 @@ fn transactions_that_only_the_leader_logged_are_removed_from_its_snapshot() {
         next: 0,
         takes_snapshot: true,
     };
+    // With held clients, the transactions would stay unapplied, and out of the snapshot.
     holds(
-        plan(3),
+        crate::plan_without_hold(3),
         |seed, plan| logs_alone(&alone, seed, plan, true),
         &[Bug::SnapshotSurvivesTruncation],
     );

@@ -78,6 +78,20 @@ fn a_frozen_successor_is_passed_over() {
 }
 
 #[test]
+fn a_leader_refuses_a_successor_that_it_has_not_heard_for_a_while() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(seed, plan(3))?;
+        let leader = ensemble.leader()?;
+        ensemble.run_for(200)?;
+        ensemble.pause((leader + 1) % 3, 1800);
+        ensemble.run_for(1300)?;
+        let refusal = ensemble.move_leader(leader, Some((leader + 1) % 3))?;
+        assert!(matches!(refusal, Some(MoveRefusal::NotInSync(_))));
+        ensemble.recover().map(drop)
+    });
+}
+
+#[test]
 fn a_leader_refuses_a_successor_that_could_not_lead() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(

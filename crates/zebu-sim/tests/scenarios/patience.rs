@@ -87,7 +87,7 @@ fn a_paused_leader_is_awaited_if_an_election_would_take_longer() {
     }
 }
 
-/// The leader steps down after a second. Java would serve, and the idle client needs answers to its pings.
+/// The leader steps down after a second. Java would serve, and answer reads and pings.
 #[test]
 fn a_leader_whose_only_follower_stalls_keeps_its_clients_until_the_sync_limit() {
     let scenario = |seed, plan| {
@@ -97,8 +97,12 @@ fn a_leader_whose_only_follower_stalls_keeps_its_clients_until_the_sync_limit() 
         ensemble.crash((leader + 1) % 3, false);
         ensemble.run_for(500 + 200 * (seed % 8))?;
         ensemble.stall_links((leader + 2) % 3, 4000);
+        ensemble.write(leader)?;
         ensemble.run_for(3000)?;
-        assert!(!ensemble.serves(leader));
+        ensemble.answers(client);
+        ensemble.ask(client, &[Op::Get("/none")]);
+        ensemble.run_for(50)?;
+        assert!(!ensemble.serves(leader) && !ensemble.answers(client).is_empty());
         ensemble.run_for(2000)?;
         are_undisturbed(ensemble, &[client])
     };
@@ -171,8 +175,10 @@ fn short_sessions_are_served_over_long_links() {
             ..plan(5)
         };
         let mut ensemble = Ensemble::serving(seed, plan)?;
+        // The leases of an observer behind a follower wait for three links in each direction.
+        let timeout_ms = |index| if index < 5 { 1000 } else { 3000 };
         let clients: Vec<_> = (0..6)
-            .map(|index| connected(&mut ensemble, index, 1000).unwrap())
+            .map(|index| connected(&mut ensemble, index, timeout_ms(index)).unwrap())
             .collect();
         for step in 1..=30 {
             ensemble.lengthen_links(10 * step);
@@ -188,12 +194,21 @@ fn followers_that_hear_each_other_keep_sessions_that_are_shorter_than_a_pause_of
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
-        let clients = [1, 2].map(|step| connected(&mut ensemble, (leader + step) % 3, 900).unwrap());
-        ensemble.pause(leader, 950 + 500 * (seed % 2));
+        let servers = [(leader + 1) % 3, (leader + 2) % 3, 3];
+        let clients = servers.map(|index| connected(&mut ensemble, index, 900).unwrap());
+        ensemble.run_for(100)?;
+        ensemble.pause(leader, 1600);
         ensemble.run_for(1000)?;
         are_undisturbed(ensemble, &clients)
     };
-    holds(plan(3), scenario, &[Bug::DoubtsIgnored]);
+    for has_observer_masters in [false, true] {
+        let plan = Plan {
+            has_observer_masters,
+            silence_ms: Some(0),
+            ..with_master()
+        };
+        holds(plan, scenario, &[Bug::DoubtsIgnored]);
+    }
 }
 
 #[test]
@@ -240,6 +255,115 @@ fn a_session_whose_lease_was_renewed_by_doubts_does_not_expire_when_the_leader_i
     holds(plan, scenario, &[Bug::ExpiredWithoutQuorum]);
 }
 
+/// Lets the links of `others` to the leader stall again and again, one after the other.
+fn stall_in_turn(ensemble: &mut Ensemble, others: &[usize], [stall_ms, period_ms]: [u64; 2]) -> Result<(), Violation> {
+    for round in 0..4500 / period_ms {
+        let other = others[usize::try_from(round).unwrap() % others.len()];
+        ensemble.stall_leader_link(other, stall_ms);
+        ensemble.run_for(period_ms)?;
+    }
+    Ok(())
+}
+
+/// The leader never lacks a quorum. The simulator checks that the connection has ended when the session expires.
+#[test]
+fn voters_that_doubt_in_turn_renew_no_lease_beyond_the_session() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let [follower, one, other] = [1, 2, 3].map(|step| (leader + step) % 5);
+        connected(&mut ensemble, follower, 1200)?;
+        ensemble.run_for(1500)?;
+        ensemble.block(leader, follower);
+        ensemble.block(follower, leader);
+        stall_in_turn(&mut ensemble, &[one, other], [250, 300])?;
+        ensemble.recover().map(drop)
+    };
+    let plan = Plan {
+        sync_ticks: 25,
+        ..plan(5)
+    };
+    holds(plan, scenario, &[Bug::ExpiredWithoutQuorum]);
+}
+
+#[test]
+fn stalls_of_the_quorum_do_not_prolong_the_sessions_of_a_dead_server() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(
+            seed,
+            Plan {
+                sync_ticks: 25,
+                ..plan(3)
+            },
+        )?;
+        let leader = ensemble.leader()?;
+        let client = connected(&mut ensemble, (leader + 1) % 3, 1200)?;
+        ensemble.ask(client, &[Op::Create("/lock", CreateMode::Ephemeral)]);
+        ensemble.run_for(500)?;
+        ensemble.crash((leader + 1) % 3, false);
+        stall_in_turn(&mut ensemble, &[(leader + 2) % 3], [200, 900])?;
+        assert!(!ensemble.has_node(leader, "/lock"));
+        ensemble.recover().map(drop)
+    });
+}
+
+/// The simulator would accept the connection until the session expires.
+#[test]
+fn a_growing_delay_does_not_make_a_lease_much_longer_than_its_session() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(
+            seed,
+            Plan {
+                sync_ticks: 25,
+                ..plan(3)
+            },
+        )?;
+        let follower = (ensemble.leader()? + 1) % 3;
+        let client = connected(&mut ensemble, follower, 1000)?;
+        for step in 1..=80 {
+            ensemble.lengthen_links(10 * step);
+            ensemble.run_for(400)?;
+        }
+        assert!(ensemble.attempts(client) > 1);
+        ensemble.recover().map(drop)
+    });
+}
+
+/// The follower has logged proposals that the majority never sees.
+#[test]
+fn a_follower_that_was_cut_off_with_its_leader_keeps_its_clients_and_their_watches() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let follower = (leader + 1) % 5;
+        let [idle, busy] = [0, 0].map(|_| connected(&mut ensemble, follower, 30_000).unwrap());
+        ensemble.ask(idle, &[Op::Create("/k", CreateMode::Persistent), Op::Get("/k")]);
+        ensemble.run_for(200)?;
+        for (one, other) in [leader, follower]
+            .into_iter()
+            .flat_map(|one| (2..5).map(move |step| (one, (leader + step) % 5)))
+        {
+            ensemble.block(one, other);
+            ensemble.block(other, one);
+        }
+        ensemble.ask(busy, &[Op::Set("/k"), Op::Set("/k")]);
+        let next = ensemble.leader_except(Some(leader))?;
+        write(&mut ensemble, next, 60 * usize::from(seed % 2 == 0))?;
+        ensemble.unblock();
+        ensemble.run_for(3000)?;
+        assert_eq!(ensemble.answers(busy), [0, 0]);
+        are_undisturbed(ensemble, &[idle, busy])
+    };
+    holds(
+        Plan {
+            sync_ticks: 25,
+            ..plan(5)
+        },
+        scenario,
+        &[Bug::UncommittedAppliedEarly],
+    );
+}
+
 fn with_master() -> Plan {
     Plan {
         observers: 1,
@@ -270,10 +394,10 @@ fn an_observer_master_confirms_only_reports_that_it_has_passed_on() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
-        connected(&mut ensemble, 3, 2100)?;
+        connected(&mut ensemble, 3, 6000)?;
         ensemble.run_for(2500)?;
-        ensemble.stall_links(3, 1700);
-        ensemble.run_for(1650)?;
+        ensemble.stall_links(3, 5250);
+        ensemble.run_for(5200)?;
         // In half of the runs, this is the master.
         let follower = (leader + 1 + usize::from(seed % 2 == 0)) % 3;
         ensemble.block(leader, follower);
@@ -281,5 +405,12 @@ fn an_observer_master_confirms_only_reports_that_it_has_passed_on() {
         ensemble.run_for(4000)?;
         ensemble.recover().map(drop)
     };
-    holds(with_master(), scenario, &[Bug::UnrelayedReportConfirmed]);
+    holds(
+        Plan {
+            sync_ticks: 50,
+            ..with_master()
+        },
+        scenario,
+        &[Bug::UnrelayedReportConfirmed],
+    );
 }

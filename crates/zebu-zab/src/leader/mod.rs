@@ -140,6 +140,8 @@ struct Learner {
     sid: Option<Sid>,
     is_observer: bool,
     stage: Stage,
+    /// See [`crate::Peer::prefer_truncation`].
+    prefers_truncation: bool,
     /// The last transaction in this epoch that the learner has made durable.
     acked: Zxid,
     deadline: Millis,
@@ -459,6 +461,7 @@ impl Leader {
             sid: None,
             is_observer: false,
             stage: Stage::Connected,
+            prefers_truncation: false,
             acked: Zxid(-1),
             deadline: now.plus(self.times.init_ms()).plus(self.times.sync_ms()),
             unacked: None,

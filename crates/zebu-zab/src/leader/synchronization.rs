@@ -20,7 +20,8 @@ impl Leader {
         };
         learner.stage = Stage::CatchingUp;
         let logged_after = learner.sid.and_then(|sid| self.logged_after.get(&sid).copied());
-        let catch_up = CatchUp::new(id, last_zxid).logged_after(logged_after);
+        let mut catch_up = CatchUp::new(id, last_zxid).logged_after(logged_after);
+        catch_up.prefers_truncation = learner.prefers_truncation;
         let catch_up = learner.catch_up.insert(catch_up);
         let mut sent = Vec::new();
         // Handle an up-to-date learner separately. Until the first commit of this epoch, its last zxid is the epoch's
@@ -38,6 +39,12 @@ impl Leader {
     /// any other method.
     pub(crate) const fn read_log(&mut self) {
         self.reads_log = true;
+    }
+
+    pub(crate) fn prefer_truncation(&mut self, id: LearnerId) {
+        if let Some(learner) = self.learners.get_mut(&id) {
+            learner.prefers_truncation = true;
+        }
     }
 
     /// Limits how many observers are synchronized at the same time.
