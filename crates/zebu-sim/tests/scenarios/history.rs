@@ -123,7 +123,7 @@ fn transactions_that_only_the_leader_logged_are_removed_from_its_snapshot() {
     };
     // With held clients, the transactions would stay unapplied, and out of the snapshot.
     holds(
-        crate::plan_without_hold(3),
+        plan_without_hold(3),
         |seed, plan| logs_alone(&alone, seed, plan, true),
         &[Bug::SnapshotSurvivesTruncation],
     );
