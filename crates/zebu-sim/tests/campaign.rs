@@ -275,13 +275,12 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 52] = [
+const SOON: [(Bug, &str, u64); 51] = [
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
     (Bug::FirstAckIsTheHistorys, "three", 20),
     (Bug::CommitBehindNewLeader, "three", 20),
-    (Bug::SnapshotSurvivesTruncation, "mixed", 300),
     (Bug::AbortedSyncKept, "changing-fast", 40),
     (Bug::RegisteredLate, "counter", 20),
     (Bug::SnapshotNotDurable, "three", 20),
@@ -354,6 +353,7 @@ fn every_injectable_bug_is_covered() {
     let looked_for = |bug| SOON.iter().chain(&LATE).any(|(known, ..)| *known == bug);
     let others: Vec<Bug> = Bug::ALL.into_iter().filter(|bug| !looked_for(*bug)).collect();
     let in_scenarios = [
+        Bug::SnapshotSurvivesTruncation,
         Bug::TruncatesAnywhere,
         Bug::SyncUnconfirmed,
         Bug::HalfRefilledVotes,
