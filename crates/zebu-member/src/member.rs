@@ -381,10 +381,12 @@ impl<O: Outside> Member<O> {
         if !self.admits(out, from, message)? {
             return Ok(());
         }
-        if let Some(config) = self.newer_config(out, from, message.config.as_ref().map(AsRef::as_ref)) {
+        let are_trusted = self.peer.trusts_lists(message.notification.state, message.identity);
+        let [config, change] = [&message.config, &message.change].map(|list| list.as_ref().filter(|_| are_trusted));
+        if let Some(config) = self.newer_config(out, from, config.map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.config_reported(config, now, effects))?;
         }
-        if let Some(change) = self.config_from(out, from, message.change.as_ref().map(AsRef::as_ref)) {
+        if let Some(change) = self.config_from(out, from, change.map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_reported(&change, now, effects))?;
         }
         self.note_opinion(out, from, &message.notification);
@@ -433,7 +435,7 @@ impl<O: Outside> Member<O> {
                 notification: *notification,
                 config: Some(&self.config_text),
                 change: change.as_deref().map(str::as_bytes),
-                identity: self.peer.identity(),
+                identity: self.peer.identity_for(*to),
             },
         );
     }

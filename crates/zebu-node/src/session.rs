@@ -1,5 +1,6 @@
 //! Sessions and their expiry.
 
+use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Bound;
@@ -117,8 +118,8 @@ pub struct SessionTracker {
 struct Tracked {
     handle: Arc<SessionHandle>,
     bucket: u64,
-    /// The learner that has last reported the session as active, and when.
-    report: Option<(LearnerKey, Millis)>,
+    /// The learner that has last reported the session as active, and when. Boxed, because only leaders have reports.
+    report: Option<Box<(LearnerKey, Millis)>>,
 }
 
 impl SessionTracker {
@@ -195,7 +196,7 @@ impl SessionTracker {
     pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, now: Millis) {
         if let Some(tracked) = self.sessions.get_mut(&session) {
             tracked.handle.touch(now);
-            tracked.report = Some((learner, now));
+            **tracked.report.get_or_insert_with(|| Box::new((learner, now))) = (learner, now);
         }
     }
 
@@ -209,7 +210,7 @@ impl SessionTracker {
         self.sessions
             .values()
             .filter_map(move |Tracked { handle, report, .. }| {
-                let (reporter, at) = (*report)?;
+                let (reporter, at) = *report.as_deref()?;
                 (reporter == learner && handle.is_in_doubt(at, last_report, now)).then_some(&**handle)
             })
     }

@@ -194,7 +194,11 @@ impl Machine {
                 }
             }
         }
-        Ok(before.map(|before| LogPart { before, entries }))
+        Ok(before.map(|before| LogPart {
+            before,
+            before_txn: None,
+            entries,
+        }))
     }
 }
 

@@ -4,9 +4,11 @@
 //! id=5f0c2a9be1d47733
 //! firmness=founded
 //! committed=200000017 2
+//! check=38df121f
 //! ```
 //!
-//! The last line is optional: a committed zxid in hexadecimal, and the epoch in which that became known.
+//! The third line is optional: a committed zxid in hexadecimal, and the epoch in which that became known. The last line
+//! is the Adler-32 of the lines before it, because one wrong digit would lock the member out.
 //!
 //! Java and earlier releases of zebu ignore the file, so they can replace the history and leave the file behind. To
 //! notice that, a member ends `currentEpoch` with a line break. All servers read such a file, and the others write it
@@ -124,15 +126,12 @@ fn text(record: IdentityRecord) -> String {
     let (_, firmness) = FIRMNESS[firmness as usize];
     let mark = |mark: CommitMark| format!("committed={:x} {}\n", mark.zxid.0, mark.epoch);
     let committed = record.committed.map(mark).unwrap_or_default();
-    format!("id={id}\nfirmness={firmness}\n{committed}")
+    let lines = format!("id={id}\nfirmness={firmness}\n{committed}");
+    format!("{lines}check={:x}\n", simd_adler32::adler32(&lines.as_bytes()))
 }
 
-fn parse(text: &str) -> Option<IdentityRecord> {
-    // A line that was cut short has no line break.
-    let value = |key| {
-        let mut lines = text.split_inclusive('\n');
-        lines.find_map(|line| line.strip_prefix(key)?.strip_suffix('\n'))
-    };
+fn parse(file: &str) -> Option<IdentityRecord> {
+    let value = |key| file.lines().find_map(|line| line.strip_prefix(key));
     let id = EnsembleId(u64::from_str_radix(value("id=")?, 16).ok()?);
     let (firmness, _) = FIRMNESS
         .into_iter()
@@ -145,7 +144,7 @@ fn parse(text: &str) -> Option<IdentityRecord> {
         })
     });
     let identity = EnsembleIdentity { id, firmness };
-    Some(IdentityRecord { identity, committed })
+    Some(IdentityRecord { identity, committed }).filter(|record| text(*record) == file)
 }
 
 #[cfg(test)]
@@ -194,15 +193,14 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_cut_short_claims_nothing_else() {
+    fn a_damaged_file_counts_as_missing() {
         let whole = text(RECORD);
         assert_eq!(parse(&whole), Some(RECORD));
-        let shorter = IdentityRecord {
-            committed: None,
-            ..RECORD
-        };
+        assert!(whole.len() < TEXT_BYTES_MAX);
         for len in 0..whole.len() {
-            assert!([None, Some(shorter)].contains(&parse(&whole[..len])), "{len}");
+            assert_eq!(parse(&whole[..len]), None, "{len}");
+            let changed = format!("{}3{}", &whole[..len], &whole[len + 1..]);
+            assert!(changed == whole || parse(&changed).is_none(), "{changed}");
         }
     }
 }

@@ -16,6 +16,8 @@ use crate::{LogIterator, LogProblem, Store, StoreError};
 pub struct LogPart {
     /// Zxid of the transaction that immediately precedes `records` in the log.
     pub before: Zxid,
+    /// The bytes of that transaction, in the first part of a checked range that begins exactly after it.
+    pub before_txn: Option<Vec<u8>>,
     /// The transactions, as pairs of zxid and encoded bytes. The bytes hold the transaction's header, record and digest
     /// in wire format.
     pub records: Vec<(Zxid, Vec<u8>)>,
@@ -28,6 +30,7 @@ pub struct LogPartReader {
     log: LogIterator,
     /// The last transaction read so far. Initially, the transaction just before the range being read.
     last: Zxid,
+    before_txn: Option<Vec<u8>>,
     /// The next transaction, if it has already been taken from `log`.
     next: Option<(Zxid, Vec<u8>)>,
     is_over: bool,
@@ -54,7 +57,12 @@ impl LogPartReader {
             records.push((zxid, body));
             self.last = zxid;
         }
-        Ok(LogPart { before, records })
+        let before_txn = self.before_txn.take();
+        Ok(LogPart {
+            before,
+            before_txn,
+            records,
+        })
     }
 
     fn next(&mut self) -> Result<Option<(Zxid, Vec<u8>)>, StoreError> {
@@ -117,10 +125,12 @@ impl Store {
         // any gap, so this method returns `None` even if the gap lies before the range.
         let mut log = open(Zxid(files[start].first.0 - 1))?;
         let (mut before, mut last, mut bytes) = (None, None, 0);
-        loop {
-            let Some((zxid, len)) = unless_gap(log.next())?.map(|record| (record.zxid, record.body.len())) else {
-                break;
-            };
+        let mut before_txn = None;
+        while let Some(record) = unless_gap(log.next())? {
+            let (zxid, len) = (record.zxid, record.body.len());
+            if zxid == after {
+                before_txn = Some(record.body.to_vec());
+            }
             let previous = last.replace(zxid);
             if zxid <= after {
                 before = last;
@@ -137,8 +147,26 @@ impl Store {
         Ok(Some(LogPartReader {
             log: open(before)?,
             last: before,
+            before_txn,
             next: None,
             is_over: false,
+        }))
+    }
+
+    /// Returns a part without records that names the last transaction up to `zxid`, or `None` unless the log shows
+    /// that nothing is missing between that transaction and the next one. The log is flushed up to `until`.
+    ///
+    /// # Errors
+    /// If the log is damaged, or the disk fails.
+    pub fn log_part_at(&self, zxid: Zxid, until: Zxid) -> Result<Option<LogPart>, StoreError> {
+        let Some(mut next) = self.log_rest_reader(zxid, until)? else {
+            return Ok(None);
+        };
+        let Some((next, _)) = next.next()? else { return Ok(None) };
+        let part = self.log_part(zxid, next, u64::MAX)?;
+        Ok(part.map(|part| LogPart {
+            records: Vec::new(),
+            ..part
         }))
     }
 
@@ -170,6 +198,7 @@ impl Store {
         Ok(log.is_gapless(last, next.0).then_some(LogPartReader {
             log,
             last,
+            before_txn: None,
             next: Some(next),
             is_over: false,
         }))

@@ -452,6 +452,7 @@ mod tests {
             write(&mut recent, 30);
             let part = (read.until > read.after).then(|| LogPart {
                 before: read.after,
+                before_txn: None,
                 entries: (read.after.0 + 1..=read.until.0)
                     .take(1 + read.bytes / TXN)
                     .map(|counter| txn(counter, TXN))

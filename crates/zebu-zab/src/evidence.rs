@@ -53,8 +53,8 @@ pub(crate) fn nearest<'a>(entries: impl Iterator<Item = &'a Proposal>, zxid: Zxi
 }
 
 /// Returns the FNV-1a hash of a transaction's header.
-pub(crate) fn checksum(proposal: &Proposal) -> u32 {
-    let header = proposal.txn.iter().take(HEADER_BYTES);
+pub(crate) fn checksum(txn: &[u8]) -> u32 {
+    let header = txn.iter().take(HEADER_BYTES);
     header.fold(0x811c_9dc5, |sum, byte| {
         (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193)
     })
@@ -83,7 +83,9 @@ impl OwnSide<'_> {
         let is_same = own.is_some_and(|own| own.id == leaders.id);
         match testimony.nearest {
             Some(nearest) if nearest < last => Verdict::Unknown,
-            _ if is_same || self.is_same_transaction(testimony) == Some(true) => Verdict::Contained,
+            Some(_) if is_same || self.is_same_transaction(testimony) == Some(true) => Verdict::Contained,
+            // The identity alone proves nothing: the others may have been set back to older copies.
+            None if is_same => Verdict::Unknown,
             // Without any firm identity, servers are just leaving Java or an earlier release. They trust zxids, as before.
             None if own.is_some() || leaders.is_firm() => Verdict::Doubtful,
             Some(_) | None => Verdict::Unknown,
@@ -133,7 +135,7 @@ impl OwnSide<'_> {
     fn is_same_transaction(&self, testimony: &Testimony) -> Option<bool> {
         let (zxid, leaders) = (testimony.nearest?, testimony.checksum?);
         let own = nearest(self.history.after(Zxid::ZERO), zxid).filter(|own| own.zxid == zxid)?;
-        Some(checksum(own) == leaders)
+        Some(checksum(&own.txn) == leaders)
     }
 }
 
@@ -207,6 +209,7 @@ mod tests {
         let with = |counter| leader(own, Some(zxid(1, counter)));
         assert_eq!(judge(Some(own), 1, with(10)), Verdict::Contained);
         assert_eq!(judge(Some(own), 1, with(5)), Verdict::Unknown);
+        assert_eq!(judge(Some(own), 1, leader(own, None)), Verdict::Unknown);
         let lacks = Verdict::Foreign(Mismatch::Lacks(zxid(1, 5)));
         assert_eq!(judge(Some(own), 1, with(4)), lacks);
         let outdated = Testimony {
@@ -223,7 +226,7 @@ mod tests {
             checksum: Some(checksum),
             ..leader(founded, Some(zxid(1, 10)))
         };
-        let own = checksum(&txn(zxid(1, 10)));
+        let own = checksum(&txn(zxid(1, 10)).txn);
         assert_eq!(judge(None, 1, with(own)), Verdict::Contained);
         let other = Verdict::Foreign(Mismatch::OtherTransaction(zxid(1, 10)));
         assert_eq!(judge(None, 1, with(own ^ 1)), other);

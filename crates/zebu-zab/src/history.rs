@@ -230,7 +230,9 @@ pub struct LogPart {
     /// Zxid of the transaction that precedes `entries` in the log. This is the read request's `after` zxid if the log
     /// contains it, and otherwise the closest earlier transaction.
     pub before: Zxid,
-    /// The transactions after `before`.
+    /// The bytes of that transaction, if they were read. They let the learner check that it has the same one.
+    pub before_txn: Option<Bytes>,
+    /// The transactions after `before`. Without any, the learner gets the tree.
     pub entries: Vec<Proposal>,
 }
 
@@ -480,6 +482,7 @@ mod tests {
     fn a_log_part_is_used_only_if_it_reaches_the_in_memory_history() {
         let part = |before, entries: &[Zxid]| LogPart {
             before,
+            before_txn: None,
             entries: entries
                 .iter()
                 .map(|zxid| Proposal {

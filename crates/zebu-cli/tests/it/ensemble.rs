@@ -3,6 +3,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
@@ -255,14 +256,29 @@ fn drains_are_counted_although_the_list_has_no_client_ports() {
 
 #[test]
 fn handover_that_disconnects_clients_fails() {
-    let servers = Servers::start("holdClientsMs=1");
-    zebu_testkit::wait::until("a handover outlasts the hold", || {
-        let clients = [1, 2, 3].map(|sid| Session::new(servers.at(sid), 40_000));
-        let (code, text) = zebu(SUPER, &format!("move-leader --wait -s {}", servers.at(1)));
-        let are_kept = clients.map(|mut client| client.must(&Op::Exists("/".into())).is_ok()) == [true; 3];
-        assert_eq!(code, i32::from(!are_kept), "{text}");
-        assert_eq!(text.contains("clients were disconnected: "), !are_kept, "{text}");
-        !are_kept
+    // Servers 2 and 3 record no moves, so server 1 cannot repeat a write that it had sent to one of them.
+    let servers = Servers::start_with("", |sid, config| match sid {
+        1 => config,
+        _ => config.replace("holdClientsMs=15000", "holdClientsMs=0"),
+    });
+    zebu_testkit::wait::until("a handover meets a write", || {
+        let is_over = AtomicBool::new(false);
+        let mut client = Session::new(servers.at(1), 40_000);
+        client.must(&Op::Exists("/".into())).unwrap();
+        let ((code, text), is_kept) = thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                let write = Op::create_as("/n", "", Mode::EphemeralSequential);
+                let mut turns = std::iter::repeat(()).take_while(|()| !is_over.load(Ordering::Relaxed));
+                turns.all(|()| client.must(&write).is_ok())
+            });
+            let outcome = zebu(SUPER, &format!("move-leader --wait -s {}", servers.at(1)));
+            is_over.store(true, Ordering::Relaxed);
+            (outcome, writer.join().unwrap())
+        });
+        let is_reported = text.contains("clients were disconnected: ");
+        assert_eq!(code, i32::from(is_reported), "{text}");
+        assert!(!(is_reported && is_kept), "{text}");
+        is_reported
     });
 }
 

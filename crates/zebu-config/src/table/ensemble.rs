@@ -341,11 +341,13 @@ pub(super) static KEYS: &[Key] = &[
         "setAsideData",
         Prefixed,
         Set::Text {
-            allowed: "the value that the server's log names, such as 100000035-9c1e07aa41",
+            allowed: "the value that the server's log names, such as 1-100000035-9c1e07aa41",
             set: |d, text| {
-                let (zxid, digest) = text.split_once('-')?;
+                let (rest, digest) = text.rsplit_once('-')?;
+                let (sid, zxid) = rest.rsplit_once('-')?;
+                let sid: i64 = sid.parse().ok()?;
                 let [zxid, digest] = [zxid, digest].map(|hex| u64::from_str_radix(hex, 16).ok());
-                d.config.set_aside_data = Some(format!("{:x}-{:x}", zxid?, digest?));
+                d.config.set_aside_data = Some(format!("{sid}-{:x}-{:x}", zxid?, digest?));
                 Some(())
             },
         },

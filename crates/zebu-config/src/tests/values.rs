@@ -54,7 +54,7 @@ const CHANGES: &[(&str, Change)] = &[
     ("otlp.sampleRate=1", |c| c.spans.sample_rate = 1),
     ("memoryLimitInKb=2048", |c| c.memory_limit_bytes = Some(2 << 20)),
     ("holdClientsMs=0", |c| c.hold_clients_ms = Some(0)),
-    ("setAsideData=35-0A", |c| c.set_aside_data = Some("35-a".into())),
+    ("setAsideData=1-35-0A", |c| c.set_aside_data = Some("1-35-a".into())),
     ("silenceLimitMs=1500", |c| c.silence_limit_ms = Some(1500)),
     ("diskReserveInKb=0", |c| c.disk_reserve_bytes = Some(0)),
     ("diskReserveInKb=2048", |c| c.disk_reserve_bytes = Some(2 << 20)),

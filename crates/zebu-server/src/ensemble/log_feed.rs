@@ -59,6 +59,11 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead, limit: LogLimit) -
         };
         store.log_part_reader(read.after, read.until, bytes_max)
     });
+    // A learner that gets the tree must still be able to compare its history.
+    let portion = match portion {
+        Ok(None) if read.may_be_declined => store.log_part_at(read.after, read.until),
+        portion => portion,
+    };
     let portion = portion.unwrap_or_else(|error| {
         tracing::warn!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, %error, "cannot read the log for a learner");
         None
@@ -78,6 +83,7 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead, limit: LogLimit) -
     });
     Some(LogPart {
         before: portion.before,
+        before_txn: portion.before_txn.map(Bytes::from),
         entries: entries.collect(),
     })
 }

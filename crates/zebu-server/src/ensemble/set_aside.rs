@@ -17,7 +17,8 @@ const LOG_TARGET: &str = "zebu_server::ensemble::set_aside";
 /// `zoo.cfg`, or reaches the other members.
 fn label(shared: &Shared) -> String {
     let replica = shared.replica.read();
-    format!("{:x}-{:x}", replica.tree().last_zxid().0, replica.tree().digest())
+    let (sid, tree) = (shared.config.server_id.unwrap_or_default(), replica.tree());
+    format!("{sid}-{:x}-{:x}", tree.last_zxid().0, tree.digest())
 }
 
 pub(super) fn describe(mismatch: Mismatch) -> String {

@@ -81,11 +81,14 @@ pub(crate) fn start(
     let mut list = config.ensemble.membership.clone();
     let mut last_seen = config.ensemble.last_seen.clone();
     if set_aside::if_asked(&mut node, &mut host)? {
-        // The versions of the lists belong to the old history. A higher one would replace the list of the others.
-        (list.version, last_seen) = (ConfigVersion::default(), None);
         let nothing = Recovered::default();
         let recent = RecentHistory::new(nothing.last_zxid, config.ensemble.commit_log_count as usize);
         data = own_data(&shared.storage.store, &nothing, recent)?;
+    }
+    // Until this server has joined, the versions of its lists belong to the old history, also after another restart. A
+    // higher one would replace the list of the others.
+    if config.set_aside_data.is_some() && shared.replica.read().tree().last_zxid() == zebu_proto::Zxid::ZERO {
+        (list.version, last_seen) = (ConfigVersion::default(), None);
     }
     let memory = shared.memory.shares;
     let recent = super::outside::within(memory, data.recent);

@@ -327,6 +327,7 @@ impl Machine {
         let part = reader.map(|mut reader| reader.read(usize::MAX)).transpose()?;
         Ok(part.map(|part| LogPart {
             before: part.before,
+            before_txn: part.before_txn.map(Bytes::from),
             entries: part
                 .records
                 .into_iter()

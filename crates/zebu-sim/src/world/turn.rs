@@ -370,16 +370,13 @@ impl World {
         let is_long = self.random.once_in(2);
         let mut is_read = false;
         self.act(side, |member, machine| {
-            let part = match is_too_much {
-                true => Ok(None),
-                false => machine.log_part(read),
-            };
+            let part = machine.log_part(read);
             let mut part = machine.stored(part)?;
             // Sometimes return only the first chunk, to simulate a range that is too long to read at once.
-            if let Some(part) = part.as_mut().filter(|_| is_long) {
-                part.entries.truncate(PORTION);
+            if let Some(part) = part.as_mut().filter(|_| is_long || is_too_much) {
+                part.entries.truncate(if is_too_much { 0 } else { PORTION });
             }
-            is_read = part.is_some();
+            is_read = part.is_some() && !is_too_much;
             member.log_read(machine, read.learner, part)
         })?;
         self.report.log_reads += u64::from(is_read);

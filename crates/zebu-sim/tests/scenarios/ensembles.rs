@@ -53,7 +53,11 @@ fn stays_out(ensemble: &mut Ensemble) -> Result<Option<Mismatch>, Violation> {
     let leader = ensemble.leader()?;
     write(ensemble, leader, 3)?;
     ensemble.run_for(12_000)?;
-    assert!(ensemble.serves(1) && ensemble.serves(2) && !ensemble.serves(0));
+    assert_eq!(
+        [0, 1, 2].map(|index| ensemble.serves(index)),
+        [false, true, true],
+        "{refusal:?}"
+    );
     assert_eq!(ensemble.data_files(0), files);
     Ok(refusal)
 }
@@ -105,28 +109,78 @@ fn another_history_without_identity_is_recognized_by_its_transactions() {
     });
 }
 
-/// The same seed gives the same ensemble, so `later` is this one at a time from which two servers were set back.
+/// Returns an ensemble whose stopped server 0 has transactions from after the copies to which the others were set back.
+/// With `elections`, they are of the epoch that the others use again.
+fn set_back(seed: u64, elections: usize) -> Result<Ensemble, Violation> {
+    // The same seed gives the same ensemble.
+    let mut later = aged(seed, plan(3), elections, 5)?;
+    let leader = later.leader()?;
+    write(&mut later, leader, 20)?;
+    later.run_for(6000)?;
+    let mut ensemble = aged(seed, plan(3), 0, 5)?;
+    assert_eq!(ensemble.identity(0), later.identity(0));
+    ensemble.give_files_from(0, &later);
+    for index in [1, 2] {
+        ensemble.crash(index, false);
+    }
+    for index in [1, 2] {
+        ensemble.start(index)?;
+    }
+    Ok(ensemble)
+}
+
+fn write_on_leader(ensemble: &mut Ensemble, writes: usize) -> Outcome {
+    let leader = ensemble.leader()?;
+    write(ensemble, leader, writes)
+}
+
+/// After 700 writes, the leader must read its log to compare.
 #[test]
 fn a_member_stays_out_if_the_others_were_set_back() {
+    for (elections, writes) in [(0, 20), (0, 700), (1, 700)] {
+        with_seeds(|seed| {
+            let mut ensemble = set_back(seed, elections)?;
+            write_on_leader(&mut ensemble, writes)?;
+            match (elections, stays_out(&mut ensemble)?) {
+                (0, Some(Mismatch::Lacks(_))) | (1, Some(Mismatch::OtherTransaction(_))) => Ok(()),
+                other => panic!("{other:?}"),
+            }
+        });
+    }
+}
+
+#[test]
+fn a_refusal_stands_when_the_leader_has_purged_the_evidence() {
     with_seeds(|seed| {
-        let mut later = aged(seed, plan(3), 0, 5)?;
-        let leader = later.leader()?;
-        write(&mut later, leader, 20)?;
-        later.run_for(6000)?;
-        let mut ensemble = aged(seed, plan(3), 0, 5)?;
-        assert_eq!(ensemble.identity(0), later.identity(0));
-        ensemble.give_files_from(0, &later);
-        for index in [1, 2] {
-            ensemble.crash(index, false);
-        }
-        for index in [1, 2] {
-            ensemble.start(index)?;
-        }
-        let leader = ensemble.leader()?;
-        write(&mut ensemble, leader, 20)?;
+        let mut ensemble = set_back(seed, 0)?;
+        write_on_leader(&mut ensemble, 3)?;
         ensemble.start(0)?;
-        ensemble.run_for(3000)?;
-        assert!(matches!(ensemble.refusal(0), Some(Mismatch::Lacks(_))) && !ensemble.serves(0));
+        ensemble.run_for(1000)?;
+        for _ in 0..2 {
+            write_on_leader(&mut ensemble, 600)?;
+            let leader = ensemble.leader()?;
+            ensemble.snapshot(leader)?;
+            ensemble.purge(leader)?;
+        }
+        ensemble.run_for(12_000)?;
+        assert!(ensemble.refusal(0).is_some() && !ensemble.serves(0));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_member_that_stays_out_is_not_elected() {
+    with_seeds(|seed| {
+        let mut ensemble = set_back(seed, 1)?;
+        write_on_leader(&mut ensemble, 1)?;
+        ensemble.start(0)?;
+        ensemble.run_for(7000)?;
+        let leader = ensemble.leader()?;
+        ensemble.crash(leader, false);
+        for _ in 0..4000 {
+            ensemble.run_for(2)?;
+            assert!(!ensemble.is_elected(0));
+        }
         Ok(())
     });
 }

@@ -36,6 +36,19 @@ fn a_part_spans_files_and_epochs() {
 }
 
 #[test]
+fn the_log_names_its_transaction_at_a_zxid_only_if_nothing_is_missing_there() {
+    let bench = bench();
+    let at = |zxid| {
+        let part = bench.open().log_part_at(Zxid(zxid), Zxid(EPOCH + 2)).unwrap()?;
+        assert!(part.records.is_empty());
+        Some((part.before.0, part.before_txn.is_some()))
+    };
+    assert_eq!([4, 12, 0].map(at), [Some((4, true)), Some((9, false)), None]);
+    bench.remove("log.6");
+    assert_eq!(at(7), None);
+}
+
+#[test]
 fn an_incomplete_part_is_not_returned() {
     let bench = bench();
     assert_eq!(part(&bench, 0, 9, u64::MAX), None, "the log begins later");

@@ -532,6 +532,7 @@ fn transactions_that_left_memory_reach_a_learner_from_the_log() {
     let mut out = Vec::new();
     let part = LogPart {
         before: zxid(0, 7),
+        before_txn: None,
         entries: vec![proposal(zxid(0, 8)), txn(1)],
     };
     bench.leader.log_read(THREE, Some(part), bench.now, &mut out);
@@ -557,6 +558,7 @@ fn transactions_that_left_memory_reach_a_learner_from_the_log() {
 fn a_learner_receives_the_whole_tree_if_the_log_has_a_gap() {
     let hole = LogPart {
         before: zxid(0, 7),
+        before_txn: None,
         entries: vec![proposal(zxid(0, 9)), txn(1)],
     };
     for part in [None, Some(hole)] {
@@ -582,6 +584,7 @@ fn transactions_stay_in_memory_for_a_learner_that_catches_up() {
     let mut out = Vec::new();
     let part = LogPart {
         before: zxid(0, 7),
+        before_txn: None,
         entries: vec![txn(1)],
     };
     bench.leader.log_read(THREE, Some(part), bench.now, &mut out);

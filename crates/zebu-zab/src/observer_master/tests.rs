@@ -312,6 +312,7 @@ fn transactions_that_left_memory_reach_an_observer_from_the_log() {
     let (second, bytes) = txn(zxid(1, 2));
     let part = LogPart {
         before: zxid(1, 1),
+        before_txn: None,
         entries: vec![Proposal {
             zxid: second,
             txn: bytes,

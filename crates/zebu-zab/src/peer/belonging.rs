@@ -4,7 +4,9 @@
 
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use zebu_proto::quorum::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, Introduction, Testimony};
+use zebu_proto::quorum::{
+    CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, Introduction, PROTOCOL_VERSION, Testimony,
+};
 
 use super::*;
 use crate::evidence::{self, Mismatch, OwnSide, Verdict, is_foreign};
@@ -63,6 +65,10 @@ pub(super) struct Belonging {
     /// Leaders that this server has refused, and until when it ignores them.
     shunned: BTreeMap<Sid, Millis>,
     refusal: Option<Mismatch>,
+    /// The firm identity of the established leader whose history this server has refused, until it serves again.
+    refused_id: Option<EnsembleId>,
+    /// The firm identity that each member has shown last.
+    shown: BTreeMap<Sid, EnsembleId>,
     without: Option<IdentityRule>,
 }
 
@@ -104,6 +110,10 @@ impl Belonging {
         if self.refusal.replace(mismatch).is_none() {
             out.push(Effect::Identity(IdentityEffect::Refused(mismatch)));
         }
+    }
+
+    const fn end_refusal(&mut self) {
+        (self.refusal, self.refused_id) = (None, None);
     }
 
     /// Prepares for taking the leader's history.
@@ -149,6 +159,8 @@ impl Peer {
             foreigners: BTreeSet::new(),
             shunned: BTreeMap::new(),
             refusal: None,
+            refused_id: None,
+            shown: BTreeMap::new(),
             without: None,
         });
         self
@@ -171,6 +183,28 @@ impl Peer {
             true => EnsembleIdentity::tentative(identity.id),
             false => identity,
         })
+    }
+
+    /// The identity in a notification to server `to`. Only Java and earlier releases show none.
+    #[must_use]
+    pub fn identity_for(&self, to: Sid) -> Option<EnsembleIdentity> {
+        let belonging = self.belonging.as_ref()?;
+        Some(match belonging.refused_id {
+            // Those whose history this server has refused must not elect it, so it appears foreign to them.
+            Some(refused) if belonging.shown.get(&to) == Some(&refused) => EnsembleIdentity {
+                id: EnsembleId(!refused.0),
+                firmness: Firmness::Agreed,
+            },
+            _ => self.identity().unwrap_or(EnsembleIdentity::tentative(belonging.fresh)),
+        })
+    }
+
+    /// Returns whether the lists in an admitted notification may be used. A server without a leader and with another
+    /// id, however tentative, may have its list from before this ensemble was founded.
+    #[must_use]
+    pub fn trusts_lists(&self, sender: PeerState, identity: Option<EnsembleIdentity>) -> bool {
+        let founded = self.identity().filter(|own| own.firmness == Firmness::Founded);
+        sender != PeerState::Looking || founded.zip(identity).is_none_or(|(own, other)| own.id == other.id)
     }
 
     /// What to save when the server stops.
@@ -227,6 +261,10 @@ impl Peer {
         } else {
             belonging.foreigners.remove(&from);
         }
+        match identity.filter(|shown| shown.is_firm() && self.config.members.is_voter(from)) {
+            Some(shown) => belonging.shown.insert(from, shown.id),
+            None => belonging.shown.remove(&from),
+        };
         belonging.shunned.retain(|_, until| *until > now);
         let is_shunned = |sid| belonging.shunned.contains_key(&sid);
         if !is_foreign && !is_shunned(from) && !is_shunned(notification.vote.leader) {
@@ -244,10 +282,12 @@ impl Peer {
             return true;
         }
         match self.role {
-            // A single foreigner may only have inherited the address of a member.
+            // A foreigner may only have inherited the address of a member, so the others get their chance.
             Role::Looking(_) => {
                 let committed = self.config.members.committed();
-                if committed.contains_quorum_where(|sid| belonging.foreigners.contains(&sid)) {
+                if !belonging.foreigners.is_empty()
+                    && !committed.contains_quorum_where(|sid| !belonging.foreigners.contains(&sid))
+                {
                     belonging.refuse(Mismatch::OtherEnsemble, out);
                 }
             }
@@ -309,7 +349,7 @@ impl Peer {
             }
             // The id is on disk before the epoch, here and on the learners. So every later leader has it.
             LeaderEffect::SaveCurrentEpoch(_) => belonging.save(out),
-            LeaderEffect::Established(_) => belonging.refusal = None,
+            LeaderEffect::Established(_) => belonging.end_refusal(),
             _ => {}
         }
     }
@@ -339,8 +379,33 @@ impl Peer {
                 _ => self.own.current_epoch,
             },
             nearest: found.map(|found| found.zxid).or(without_txn),
-            checksum: found.map(evidence::checksum),
+            checksum: found.map(|found| evidence::checksum(&found.txn)),
         })
+    }
+
+    /// Sends a second testimony if the first one had to leave open what the log now shows.
+    pub(super) fn testify_from_log(&self, id: LearnerId, part: &LogPart, out: &mut Effects) {
+        let learner = self
+            .belonging
+            .as_ref()
+            .and_then(|belonging| belonging.learners.get(&id));
+        let is_at_end = |last| part.before <= last && part.entries.first().is_none_or(|next| last < next.zxid);
+        if !learner.is_some_and(|learner| is_at_end(learner.last_zxid) && self.has_learner(id)) {
+            return;
+        }
+        let Some(first) = self.testimony(id).filter(|first| first.nearest.is_none()) else {
+            return;
+        };
+        let message = LeaderMessage::LeaderInfo {
+            epoch: self.own.accepted_epoch,
+            protocol_version: PROTOCOL_VERSION,
+            testimony: Some(Testimony {
+                nearest: Some(part.before),
+                checksum: part.before_txn.as_deref().map(evidence::checksum),
+                ..first
+            }),
+        };
+        out.push(Effect::Lead(LeaderEffect::Send(id, message)));
     }
 
     /// Notes the last committed transaction, and makes the identity firm if the first one of all was committed.
@@ -410,7 +475,7 @@ impl Peer {
             LearnerEffect::Serve(_) => {
                 self.note_commits(out);
                 let Some(belonging) = &mut self.belonging else { return };
-                belonging.refusal = None;
+                belonging.end_refusal();
                 belonging.confirm(belonging.leaders.0);
                 belonging.save(out);
             }
@@ -424,9 +489,10 @@ impl Peer {
             return true;
         };
         match message {
-            // The learner leaves an outdated leader by itself.
+            // The learner leaves an outdated leader by itself. A second testimony comes from the leader's log.
             LeaderMessage::LeaderInfo { epoch, testimony, .. }
-                if learner.is_introduced() && *epoch >= self.own.accepted_epoch =>
+                if (learner.is_introduced() && *epoch >= self.own.accepted_epoch)
+                    || (learner.is_promised() && testimony.is_some()) =>
             {
                 let own = OwnSide {
                     identity: belonging.identity,
@@ -444,14 +510,28 @@ impl Peer {
                 };
                 belonging.leaders = (testimony.map(|testimony| testimony.identity), verdict);
                 let Verdict::Foreign(mismatch) = verdict else {
-                    return true;
+                    return learner.is_introduced();
                 };
-                belonging.shunned.insert(learner.leader(), now.plus(SHUN_MS));
                 // A winner that nobody follows may be the one with the wrong data.
-                if testimony.is_some_and(|testimony| testimony.is_established) {
+                if let Some(Testimony { identity, .. }) = testimony.filter(|testimony| testimony.is_established) {
+                    belonging.refused_id = identity.is_firm().then_some(identity.id);
                     belonging.refuse(mismatch, out);
                 }
-                self.learn(out, |learner, effects| learner.leave(OTHER_HISTORY, effects));
+                self.shun_leader(now, out);
+                false
+            }
+            // This one comes too late to matter: the leader has begun to send from memory.
+            LeaderMessage::LeaderInfo { testimony: Some(_), .. } => learner.is_introduced(),
+            // A refusal stands when the leader has moved on so far that nothing can be compared any more.
+            LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. } | LeaderMessage::Snap { .. }
+                if learner.is_promised()
+                    && belonging.leaders.1 != Verdict::Contained
+                    && belonging
+                        .leaders
+                        .0
+                        .is_some_and(|leaders| Some(leaders.id) == belonging.refused_id) =>
+            {
+                self.shun_leader(now, out);
                 false
             }
             LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. }
@@ -468,5 +548,12 @@ impl Peer {
             }
             _ => true,
         }
+    }
+
+    fn shun_leader(&mut self, now: Millis, out: &mut Effects) {
+        if let (Role::Learning(learner, _), Some(belonging)) = (&self.role, &mut self.belonging) {
+            belonging.shunned.insert(learner.leader(), now.plus(SHUN_MS));
+        }
+        self.learn(out, |learner, effects| learner.leave(OTHER_HISTORY, effects));
     }
 }
