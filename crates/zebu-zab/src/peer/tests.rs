@@ -4,7 +4,9 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec;
 
-use zebu_proto::quorum::{ConfigVersion, LearnerInfo, QuorumConfig, Vote};
+use zebu_proto::quorum::{
+    ConfigVersion, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, LearnerInfo, QuorumConfig, Vote,
+};
 
 use super::*;
 
@@ -394,4 +396,29 @@ fn a_server_follows_the_survivor_of_two_servers_when_it_is_back() {
     };
     assert!(follows(true));
     assert!(!follows(false), "one of two is no quorum");
+}
+
+#[test]
+fn a_founded_server_takes_no_list_from_an_outsider_without_a_leader() {
+    let own = OwnHistory {
+        accepted_epoch: Epoch(1),
+        current_epoch: Epoch(1),
+        last_zxid: Zxid(0x1_0000_0005),
+    };
+    let identity = EnsembleIdentity {
+        id: EnsembleId(1),
+        firmness: Firmness::Founded,
+    };
+    let peer = |saved| {
+        Peer::new(voter(members()), own, RecentHistory::new(own.last_zxid, 500)).with_identity(saved, EnsembleId(2))
+    };
+    let founded = peer(Some(IdentityRecord {
+        identity,
+        committed: None,
+    }));
+    let outsider = peer(None).identity_for(Sid(2));
+    assert!(!founded.trusts_lists(PeerState::Looking, outsider));
+    assert!(founded.trusts_lists(PeerState::Following, outsider));
+    assert!(founded.trusts_lists(PeerState::Looking, Some(EnsembleIdentity::tentative(identity.id))));
+    assert!(founded.trusts_lists(PeerState::Looking, None), "Java shows no identity");
 }
