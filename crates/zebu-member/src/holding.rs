@@ -81,7 +81,8 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Carries out the requests that have waited. Those of closed connections are dropped.
+    /// Carries out the requests that have waited, and reports what has become of the connections. Requests of closed
+    /// connections are dropped.
     pub(crate) fn unpark_requests(&mut self, out: &mut O) {
         let mut parked = self.holding.parked.take().unwrap_or_default();
         if self.has(Fault::ReordersParked) {
@@ -92,6 +93,10 @@ impl<O: Outside> Member<O> {
         let now = out.host().now();
         for mut requests in parked {
             self.requests(out, &mut requests, now);
+        }
+        let report = self.node.take_hold_report();
+        if report.kept > 0 || !report.lost.is_empty() {
+            out.note(Event::HoldEnded(&report));
         }
     }
 
@@ -208,19 +213,15 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Reports what has become of the connections, once they continue or are closed.
-    pub(crate) fn finish_hold(&mut self, out: &mut O) {
+    /// Notes that the held connections continue or are closed.
+    pub(crate) const fn finish_hold(&mut self) {
         self.holding.hold = None;
-        let report = self.node.take_hold_report();
-        if report.kept > 0 || !report.lost.is_empty() {
-            out.note(Event::HoldEnded(&report));
-        }
     }
 
     fn disconnect_clients(&mut self, out: &mut O, why: Loss) {
         let abandoned = out.host().read(|_, outputs| self.node.end_hold(why, outputs));
         out.host().abandoned(abandoned);
-        self.finish_hold(out);
+        self.finish_hold();
         // Before the next election, this server may apply uncommitted transactions, which must not trigger watches.
         out.host().forget_all_watches();
         self.unpark_requests(out);

@@ -197,7 +197,7 @@ impl<O: Outside> Member<O> {
             leader.map(|leader| self.node.resume_clients(replica, leader, now, outputs))
         });
         out.host().abandoned(abandoned.unwrap_or_default());
-        self.finish_hold(out);
+        self.finish_hold();
         self.role = role;
         out.note(Event::Role(role));
     }

@@ -105,9 +105,17 @@ impl<C: Connection> Node<C> {
         self.end_role(outputs)
     }
 
-    /// Returns what has become of the connections in the hold that has just ended.
+    /// Returns what has become of the connections in the hold that has just ended. Call this after the requests that have
+    /// waited, because a write among them closes a connection that was kept only for reads.
     pub fn take_hold_report(&mut self) -> HoldReport {
-        core::mem::take(&mut self.common.hold.report)
+        let mut report = core::mem::take(&mut self.common.hold.report);
+        let clients = self.common.clients.all();
+        let writers = clients.filter(|client| !client.may_write && client.is_cut_off).count();
+        let writers = writers.min(report.kept_for_reads);
+        report.kept -= writers;
+        report.kept_for_reads -= writers;
+        report.lose(Loss::UnrecordedMoves, writers);
+        report
     }
 
     /// Sends the held clients their output, closes the connections that cannot continue, and repeats the unanswered

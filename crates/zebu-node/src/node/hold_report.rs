@@ -34,6 +34,16 @@ pub enum Loss {
     Ended,
     /// A write is not in the history, and cannot be forwarded again.
     UnknownOutcome,
+    /// A write has waited, and an earlier leader has not recorded which sessions moved.
+    UnrecordedMoves,
+}
+
+impl Loss {
+    /// Returns whether a client has lost the connection of a live session.
+    #[must_use]
+    pub const fn is_harmful(self) -> bool {
+        !matches!(self, Self::Handshake | Self::Ended)
+    }
 }
 
 impl fmt::Display for Loss {
@@ -53,6 +63,7 @@ impl fmt::Display for Loss {
             Self::Moved => "session may have moved",
             Self::Ended => "session ended or has another timeout",
             Self::UnknownOutcome => "a write cannot be forwarded again",
+            Self::UnrecordedMoves => "a write after a leader that has not recorded which sessions moved",
         })
     }
 }

@@ -188,7 +188,9 @@ fn log_hold(shared: &Shared, report: &HoldReport) {
         lost,
     } = report;
     let closed: usize = lost.values().sum();
-    shared.ensemble.clients_lost.fetch_add(closed as u64, Ordering::Relaxed);
+    let harmed = lost.iter().filter(|(why, _)| why.is_harmful());
+    let harmed: usize = harmed.map(|(_, count)| count).sum();
+    shared.ensemble.clients_lost.fetch_add(harmed as u64, Ordering::Relaxed);
     let reasons: Vec<String> = lost.iter().map(|(why, count)| format!("{count}: {why}")).collect();
     let why_closed = (closed > 0).then(|| reasons.join("; "));
     tracing::info!(target: LOG_TARGET, kept, closed, why_closed, repeated_writes, "client connections after the loss of the leader");
