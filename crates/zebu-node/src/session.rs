@@ -1,6 +1,5 @@
 //! Sessions and their expiry.
 
-use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Bound;
@@ -111,6 +110,8 @@ pub struct SessionTracker {
     tick_ms: u64,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
+    /// The learner that has last reported a session as active, and when.
+    reports: BTreeMap<SessionId, (LearnerKey, Millis)>,
     /// Time of the last call to [`SessionTracker::next_expired`].
     checked_at: Option<Millis>,
 }
@@ -118,8 +119,6 @@ pub struct SessionTracker {
 struct Tracked {
     handle: Arc<SessionHandle>,
     bucket: u64,
-    /// The learner that has last reported the session as active, and when. Boxed, because only leaders have reports.
-    report: Option<Box<(LearnerKey, Millis)>>,
 }
 
 impl SessionTracker {
@@ -130,6 +129,7 @@ impl SessionTracker {
             tick_ms: tick_ms.max(1),
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
+            reports: BTreeMap::new(),
             checked_at: None,
         }
     }
@@ -170,13 +170,14 @@ impl SessionTracker {
         let bucket = self.bucket(handle.deadline());
         let session = handle.id();
         self.buckets.entry(bucket).or_default().insert(session);
-        let report = None;
-        self.sessions.insert(session, Tracked { handle, bucket, report });
+        self.sessions.insert(session, Tracked { handle, bucket });
+        self.reports.remove(&session);
     }
 
     /// Stops tracking a session, so that another tracker can adopt it. Returns the session's handle.
     pub(crate) fn release(&mut self, session: SessionId) -> Option<Arc<SessionHandle>> {
         let tracked = self.sessions.remove(&session)?;
+        self.reports.remove(&session);
         self.leave_bucket(session, tracked.bucket);
         Some(tracked.handle)
     }
@@ -194,9 +195,9 @@ impl SessionTracker {
 
     /// Records a learner's report that a session's client was active.
     pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, now: Millis) {
-        if let Some(tracked) = self.sessions.get_mut(&session) {
+        if let Some(tracked) = self.sessions.get(&session) {
             tracked.handle.touch(now);
-            **tracked.report.get_or_insert_with(|| Box::new((learner, now))) = (learner, now);
+            self.reports.insert(session, (learner, now));
         }
     }
 
@@ -207,12 +208,10 @@ impl SessionTracker {
         last_report: Millis,
         now: Millis,
     ) -> impl Iterator<Item = &SessionHandle> {
-        self.sessions
-            .values()
-            .filter_map(move |Tracked { handle, report, .. }| {
-                let (reporter, at) = *report.as_deref()?;
-                (reporter == learner && handle.is_in_doubt(at, last_report, now)).then_some(&**handle)
-            })
+        self.reports.iter().filter_map(move |(session, (reporter, at))| {
+            let handle = self.handle(*session).filter(|_| *reporter == learner)?;
+            handle.is_in_doubt(*at, last_report, now).then_some(&**handle)
+        })
     }
 
     /// Marks a session as closing. From then on, it accepts no requests, and client activity does not extend it.
