@@ -28,8 +28,6 @@ pub(super) struct Client<C> {
     /// Whether the history shows that the session has a newer connection. Only the current leader would refuse the
     /// writes of this one.
     pub(super) has_moved: bool,
-    /// The transaction of the current epoch that records the session's move to this connection, or [`Zxid::ZERO`].
-    pub(super) moved_at: Zxid,
     /// `false` if the connection has outlived a leader that did not record moves. Its client may have left long ago.
     pub(super) may_write: bool,
 }
@@ -63,6 +61,8 @@ pub(super) struct Clients<C> {
     keys: BTreeMap<ConnId, Key>,
     /// The connection on which each session was last active.
     bound: BTreeMap<SessionId, ConnId>,
+    /// The transaction of the current epoch that records a session's move to a connection. Most connections have none.
+    pub(super) moves: BTreeMap<ConnId, Zxid>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
     /// Connections with a pending `sync` request, one entry per request, oldest first. A learner waits for the leader
@@ -82,6 +82,7 @@ impl<C: Connection> Clients<C> {
             free: Vec::new(),
             keys: BTreeMap::new(),
             bound: BTreeMap::new(),
+            moves: BTreeMap::new(),
             ready: Vec::new(),
             syncs: VecDeque::new(),
             syncs_due: BTreeSet::new(),
@@ -134,7 +135,6 @@ impl<C: Connection> Clients<C> {
             queue: VecDeque::new(),
             is_cut_off: false,
             has_moved: false,
-            moved_at: Zxid::ZERO,
             may_write: true,
         });
         let key = match self.free.pop() {
@@ -157,6 +157,7 @@ impl<C: Connection> Clients<C> {
     pub(super) fn remove(&mut self, conn: ConnId) -> Option<(Client<C>, bool)> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();
+        self.moves.remove(&conn);
         self.free.push(key);
         self.ready.retain(|ready| *ready != key);
         for queued in client.iter().flat_map(|client| &client.queue) {
@@ -315,7 +316,7 @@ impl<C: Connection> Clients<C> {
         };
         let Some(key) = self.key(conn) else { return true };
         // A sync is not answered before the session's move is committed.
-        let wanted = self.get(key).map_or(wanted, |client| wanted.max(client.moved_at));
+        let wanted = self.moves.get(&conn).map_or(wanted, |moved_at| wanted.max(*moved_at));
         let waiting = self.get_mut(key).and_then(|client| {
             client.queue.iter_mut().find_map(|queued| match &mut queued.kind {
                 PendingKind::Sync { due: due @ None, .. } | PendingKind::EarlierWrites { due: due @ None } => Some(due),

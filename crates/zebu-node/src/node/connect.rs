@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use zebu_proto::client::ConnectResponse;
 use zebu_proto::quorum::Resumption;
 use zebu_proto::session::password;
-use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
+use zebu_proto::{Millis, OpCode, SessionId, Xid};
 
 use super::clients::Key;
 use super::learn::Learning;
@@ -125,11 +125,9 @@ impl<C: Connection> Common<C> {
             client.since = client.since.max(resumption.since);
             // A connection whose move is not recorded cannot be told from an older one after a change of leader.
             client.has_moved = !resumption.is_recorded;
-            client.moved_at = if resumption.is_recorded {
-                resumption.since
-            } else {
-                Zxid::ZERO
-            };
+            if resumption.is_recorded {
+                self.clients.moves.insert(conn.id(), resumption.since);
+            }
         }
         if self.queue_catch_up(conn, key, session, resumption, learning) {
             outputs.begin_catch_up(conn);

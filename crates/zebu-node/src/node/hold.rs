@@ -260,8 +260,9 @@ impl<C: Connection> Common<C> {
 
     /// Returns whether the transaction that recorded a session's move to this connection was lost with its leader.
     pub(super) fn has_lost_move(&self, client: &Client<C>, leader: NextLeader) -> bool {
+        let moved_at = self.clients.moves.get(&client.conn.id());
         leader.epoch != self.hold.epoch
-            && client.moved_at > self.hold.end_of_epoch
+            && moved_at.is_some_and(|moved_at| *moved_at > self.hold.end_of_epoch)
             && !self.has(HoldFault::ForgetsLostMove)
     }
 }

@@ -97,13 +97,15 @@ impl<C: Connection> Node<C> {
             return VecDeque::new();
         };
         let mut queue = core::mem::take(&mut client.queue);
-        if has_lost_move {
-            let xid = claim_xid(client.moved_at);
+        let conn = client.conn.clone();
+        let moves = &mut common.clients.moves;
+        if let Some(moved_at) = moves.get(&conn.id()).filter(|_| has_lost_move) {
+            let xid = claim_xid(*moved_at);
             queue.push_front(Queued::own(xid, OpCode::Multi, PendingKind::Claim, now.mono));
-            outputs.begin_catch_up(&client.conn);
+            outputs.begin_catch_up(&conn);
         }
         if leader.epoch != common.hold.epoch {
-            client.moved_at = Zxid::ZERO;
+            moves.remove(&conn.id());
         }
         queue
     }

@@ -348,9 +348,9 @@ impl<C: Connection> Node<C> {
         }
         if let Duty::Deciding(deciding) = &mut self.duty
             && let Some(moved_at) = deciding.record_postponed_move(&mut self.common, request.session, now)
-            && let Some(client) = self.common.clients.get_mut(requester.key)
+            && self.common.clients.get(requester.key).is_some()
         {
-            client.moved_at = moved_at;
+            self.common.clients.moves.insert(requester.conn, moved_at);
         }
         self.common.clients.sync(requester.conn);
         if let Some(learning) = self.duty.learning() {
