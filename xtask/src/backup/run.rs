@@ -227,9 +227,10 @@ impl<'r> Run<'r> {
                 let mut paused = std::mem::replace(backup, self.follow("backup")?);
                 self.await_stored(backup, end + 1)?;
                 paused.signal(Signal::CONT)?;
+                let status = paused.wait(PATIENCE)?;
                 ensure!(
-                    paused.wait(PATIENCE)?.code() == Some(1),
-                    "the replaced writer did not give up"
+                    status.code() == Some(1),
+                    "the replaced writer did not give up: {status}"
                 );
             }
         }
