@@ -1,4 +1,4 @@
-//! What a learner tells the voters while it hears nothing of its leader, and keeps following it.
+//! Doubts: messages by which a learner tells the voters that its leader is silent, without leaving that leader.
 //!
 //! A doubt is a notification with a round that is earlier than any real one. Every server replies with its state, and none
 //! counts the vote, so its fields are free. Its epoch is negative, because an election waits for the sender of a better vote.

@@ -31,7 +31,8 @@ impl ContactTimes {
             Some(0) => 0,
             Some(ms) => ms.max(4 * BEAT_MS_MIN).min(sync_ms),
         };
-        // A confirmation can be five beats old when it is renewed on an observer behind a follower.
+        // Even the shortest session must keep its lease on an observer that learns from a follower. There, up to five
+        // beats pass before a confirmation is replaced by the next one.
         let for_leases = session_ms_min / 12;
         let for_silence = if silence_ms == 0 { u64::MAX } else { silence_ms / 8 };
         Self {

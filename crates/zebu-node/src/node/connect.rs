@@ -123,7 +123,7 @@ impl<C: Connection> Common<C> {
         let key = self.admit(conn, session);
         if let (Some(resumption), Some(client)) = (resumption, self.clients.get_mut(key)) {
             client.since = client.since.max(resumption.since);
-            // A connection whose move is not recorded cannot be told from an older one after a change of leader.
+            // Without a record of the move, the next leader cannot know that this is the session's newest connection.
             client.has_moved = !resumption.is_recorded;
             if resumption.is_recorded {
                 self.clients.moves.insert(conn.id(), resumption.since);

@@ -353,7 +353,7 @@ impl<C: Connection> Node<C> {
             Revalidation::Expired | Revalidation::Valid => None,
         };
         if resumption.is_some() {
-            // The resumption tells the earlier writes from the new ones.
+            // The zxid in the resumption already separates the writes of earlier connections from this one's.
             learning.left_behind.remove(&session);
         }
         self.common

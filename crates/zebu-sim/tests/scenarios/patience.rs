@@ -175,7 +175,8 @@ fn short_sessions_are_served_over_long_links() {
             ..plan(5)
         };
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        // The leases of an observer behind a follower wait for three links in each direction.
+        // Server 5 is an observer that learns from a follower. Confirming its leases takes a round trip over three
+        // links, so its client needs a longer timeout.
         let timeout_ms = |index| if index < 5 { 1000 } else { 3000 };
         let clients: Vec<_> = (0..6)
             .map(|index| connected(&mut ensemble, index, timeout_ms(index)).unwrap())
