@@ -210,10 +210,13 @@ impl<O: Outside> Member<O> {
         if let Duty::Learning(learning) = &mut self.duty {
             learning.received = Some(received);
         }
+        let digest = tree.digest();
         // A Java leader serializes its tree while writes continue, so the tree may already contain changes from
         // transactions after `zxid`.
         self.replace_tree(out, tree, true);
-        self.ask_peer(out, |peer, now, effects| peer.snapshot_loaded(zxid, now, effects))
+        self.ask_peer(out, |peer, now, effects| {
+            peer.snapshot_loaded(zxid, digest, now, effects)
+        })
     }
 
     fn replace_tree(&mut self, out: &mut O, tree: Tree, is_fuzzy: bool) {

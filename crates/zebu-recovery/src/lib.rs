@@ -206,8 +206,8 @@ impl RecoverySink for TreeSink {
 
     fn loaded(&mut self, zxid: Zxid) -> Result<(), SinkError> {
         let loader = std::mem::replace(&mut self.loader, Loader::new(self.settings.clone()));
-        self.tree = Some(loader.finish(zxid)?);
-        self.recent.restart(zxid);
+        let tree = self.tree.insert(loader.finish(zxid)?);
+        self.recent.restart_at_tree(zxid, tree.digest());
         match self.state {
             // An empty digest (zxid 0) indicates that a learner wrote this snapshot from a tree sent by its leader. The
             // leader may have applied transactions while sending, so the tree may include some effects of transactions

@@ -185,7 +185,7 @@ impl Machine {
             let mut log = LogIterator::open_file(Arc::new(self.disk.clone()), file, usize::MAX)?;
             while let Some(record) = log.next()? {
                 if record.zxid <= after {
-                    before = Some(record.zxid);
+                    before = Some((record.zxid, Bytes::copy_from_slice(record.body)));
                 } else if record.zxid <= until {
                     entries.push(Proposal {
                         zxid: record.zxid,
@@ -194,9 +194,9 @@ impl Machine {
                 }
             }
         }
-        Ok(before.map(|before| LogPart {
+        Ok(before.map(|(before, txn)| LogPart {
             before,
-            before_txn: None,
+            before_txn: Some(txn),
             entries,
         }))
     }

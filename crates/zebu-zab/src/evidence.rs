@@ -81,14 +81,17 @@ impl OwnSide<'_> {
         }
         let (own, leaders) = (self.identity.filter(|own| own.is_firm()), testimony.identity);
         let is_same = own.is_some_and(|own| own.id == leaders.id);
+        let is_same_tree = testimony.digest.is_some() && testimony.digest == self.history.digest_at(last);
         match testimony.nearest {
-            Some(nearest) if nearest < last => Verdict::Unknown,
-            Some(_) if is_same || self.is_same_transaction(testimony) == Some(true) => Verdict::Contained,
-            // The identity alone proves nothing: the others may have been set back to older copies.
+            // A zxid with the counter 0 stands for the transaction before it, whichever that is.
+            Some(nearest) if nearest < last && (last.counter() != 0 || is_same_tree) => Verdict::Unknown,
+            Some(_) if is_same_tree || self.is_same_transaction(testimony) == Some(true) => Verdict::Contained,
+            // The identity alone proves nothing, because the others may have been set back to older copies. But the
+            // leader sends a tree, or a second testimony before its log.
             None if is_same => Verdict::Unknown,
+            _ if own.is_some() || leaders.is_firm() => Verdict::Doubtful,
             // Without any firm identity, servers are just leaving Java or an earlier release. They trust zxids, as before.
-            None if own.is_some() || leaders.is_firm() => Verdict::Doubtful,
-            Some(_) | None => Verdict::Unknown,
+            _ => Verdict::Unknown,
         }
     }
 
@@ -169,6 +172,7 @@ mod tests {
             complete_before: Epoch(4),
             nearest,
             checksum: None,
+            digest: None,
         }
     }
 
@@ -207,7 +211,12 @@ mod tests {
     fn a_tail_may_be_cut_but_no_committed_transaction() {
         let own = identity(1, Founded);
         let with = |counter| leader(own, Some(zxid(1, counter)));
-        assert_eq!(judge(Some(own), 1, with(10)), Verdict::Contained);
+        let same = Testimony {
+            checksum: Some(checksum(&txn(zxid(1, 10)).txn)),
+            ..with(10)
+        };
+        assert_eq!(judge(Some(own), 1, same), Verdict::Contained);
+        assert_eq!(judge(Some(own), 1, with(10)), Verdict::Doubtful);
         assert_eq!(judge(Some(own), 1, with(5)), Verdict::Unknown);
         assert_eq!(judge(Some(own), 1, leader(own, None)), Verdict::Unknown);
         let lacks = Verdict::Foreign(Mismatch::Lacks(zxid(1, 5)));
@@ -232,6 +241,31 @@ mod tests {
         assert_eq!(judge(None, 1, with(own ^ 1)), other);
         assert_eq!(judge(None, 1, leader(founded, None)), Verdict::Doubtful);
         assert_eq!(judge(None, 1, leader(identity(2, Tentative), None)), Verdict::Unknown);
+    }
+
+    #[test]
+    fn a_transaction_that_is_only_in_a_snapshot_is_compared_by_the_digest() {
+        let founded = identity(1, Founded);
+        let judge = |last, own_digest, digest| {
+            let mut history = RecentHistory::new(Zxid::ZERO, 500);
+            history.restart_at_tree(last, own_digest);
+            let own = OwnSide {
+                identity: Some(founded),
+                is_observer: false,
+                committed: None,
+                history: &history,
+            };
+            let testimony = Testimony {
+                digest,
+                ..leader(founded, Some(zxid(1, 10)))
+            };
+            own.judge(Epoch(3), &testimony)
+        };
+        assert_eq!(judge(zxid(1, 10), 7, Some(7)), Verdict::Contained);
+        assert_eq!(judge(zxid(1, 10), 7, Some(8)), Verdict::Doubtful);
+        assert_eq!(judge(zxid(1, 10), 0, None), Verdict::Doubtful);
+        assert_eq!(judge(zxid(2, 0), 7, Some(7)), Verdict::Unknown);
+        assert_eq!(judge(zxid(2, 0), 7, Some(8)), Verdict::Doubtful);
     }
 
     #[test]

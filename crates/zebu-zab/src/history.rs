@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use zebu_proto::Zxid;
+use zebu_proto::txn::TxnDigest;
 
 /// The last zxid that a server reports if its history cannot be trusted.
 ///
@@ -24,6 +25,13 @@ pub struct Proposal {
     pub zxid: Zxid,
     /// Serialized header, body and digest.
     pub txn: Bytes,
+}
+
+/// Returns the digest of the tree with which a serialized transaction ends, unless digests are disabled.
+pub(crate) fn digest_of(txn: &[u8]) -> Option<u64> {
+    let (rest, digest) = txn.split_last_chunk()?;
+    rest.ends_with(&TxnDigest::VERSION.to_be_bytes())
+        .then(|| u64::from_be_bytes(*digest))
 }
 
 /// Returns whether `next` can directly follow `last` in a history. It must be the next transaction of the same epoch,
@@ -46,6 +54,8 @@ pub struct RecentHistory {
     entries: VecDeque<Proposal>,
     /// The zxid just before the oldest transaction in `entries`.
     base: Zxid,
+    /// The digest of the tree at `base`. It is all that can be compared of a transaction that is only in a snapshot.
+    base_digest: Option<u64>,
     bytes: usize,
     bytes_max: usize,
     /// Maximum number of transactions to keep (`zookeeper.commitLogCount`).
@@ -70,6 +80,7 @@ impl RecentHistory {
         Self {
             entries: VecDeque::new(),
             base,
+            base_digest: None,
             bytes: 0,
             bytes_max: BYTES_MAX,
             count_max,
@@ -142,7 +153,7 @@ impl RecentHistory {
                 break;
             }
             self.bytes -= txn.len();
-            self.base = *zxid;
+            (self.base, self.base_digest) = (*zxid, digest_of(txn));
             self.entries.pop_front();
             forgotten += 1;
         }
@@ -165,9 +176,22 @@ impl RecentHistory {
 
     /// Removes all transactions, and makes `zxid` the new starting point of the history.
     pub fn restart(&mut self, zxid: Zxid) {
+        self.restart_at_tree(zxid, 0);
+    }
+
+    /// Like [`RecentHistory::restart`], for a tree with this digest. A digest of 0 means that digests are disabled.
+    pub fn restart_at_tree(&mut self, zxid: Zxid, digest: u64) {
         self.entries.clear();
         self.bytes = 0;
-        self.base = zxid;
+        (self.base, self.base_digest) = (zxid, Some(digest).filter(|digest| *digest != 0));
+    }
+
+    /// Returns the digest of the tree at `zxid`, if it is known.
+    pub(crate) fn digest_at(&self, zxid: Zxid) -> Option<u64> {
+        match self.entries.binary_search_by_key(&zxid, |entry| entry.zxid) {
+            Ok(index) => digest_of(&self.entries[index].txn),
+            Err(_) => self.base_digest.filter(|_| zxid == self.base),
+        }
     }
 
     /// Returns the in-memory transactions after `zxid`.

@@ -450,10 +450,10 @@ impl Learner {
     }
 
     /// Reports that the leader's tree, as of `zxid`, has replaced the tree in memory.
-    pub(crate) fn snapshot_loaded(&mut self, zxid: Zxid, now: Millis) {
+    pub(crate) fn snapshot_loaded(&mut self, zxid: Zxid, digest: u64, now: Millis) {
         if self.stage == Stage::Loading {
             self.received_at = now;
-            self.history.restart(zxid);
+            self.history.restart_at_tree(zxid, digest);
             self.begin_at(zxid);
             self.stage = Stage::Syncing;
         }

@@ -436,8 +436,8 @@ impl Peer {
     }
 
     /// Reports that the leader's snapshot, taken at `zxid`, has replaced this server's in-memory tree.
-    pub fn snapshot_loaded(&mut self, zxid: Zxid, now: Millis, out: &mut Effects) {
-        self.learn(out, |learner, _| learner.snapshot_loaded(zxid, now));
+    pub fn snapshot_loaded(&mut self, zxid: Zxid, digest: u64, now: Millis, out: &mut Effects) {
+        self.learn(out, |learner, _| learner.snapshot_loaded(zxid, digest, now));
     }
 
     /// Reports that the leader's snapshot has replaced this server's data on disk.

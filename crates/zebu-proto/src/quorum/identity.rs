@@ -132,6 +132,8 @@ pub struct Testimony {
     pub nearest: Option<Zxid>,
     /// A checksum of the header of the transaction `nearest`, if the sender has that transaction in memory.
     pub checksum: Option<u32>,
+    /// The digest of the tree after that transaction, if the sender knows it.
+    pub digest: Option<u64>,
 }
 
 impl Testimony {
@@ -142,6 +144,7 @@ impl Testimony {
             complete_before: Epoch(reader.int("complete before").ok()?.cast_unsigned()),
             nearest: Some(Zxid(reader.long("nearest").ok()?)).filter(|zxid| zxid.0 >= 0),
             checksum: u32::try_from(reader.long("checksum").ok()?).ok(),
+            digest: reader.long("digest").ok().map(i64::cast_unsigned),
         })
     }
 
@@ -151,6 +154,9 @@ impl Testimony {
         out.int(self.complete_before.0.cast_signed());
         out.long(self.nearest.map_or(-1, |zxid| zxid.0));
         out.long(self.checksum.map_or(-1, i64::from));
+        if let Some(digest) = self.digest {
+            out.long(digest.cast_signed());
+        }
     }
 }
 

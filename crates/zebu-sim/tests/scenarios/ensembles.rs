@@ -112,11 +112,21 @@ fn another_history_without_identity_is_recognized_by_its_transactions() {
 /// Returns an ensemble whose stopped server 0 has transactions from after the copies to which the others were set back.
 /// With `elections`, they are of the epoch that the others use again.
 fn set_back(seed: u64, elections: usize) -> Result<Ensemble, Violation> {
+    set_back_after(seed, elections, |_| Ok(()))
+}
+
+/// Like [`set_back`]. `finish` is the last thing that happens to the history that only server 0 keeps.
+fn set_back_after(
+    seed: u64,
+    elections: usize,
+    finish: impl Fn(&mut Ensemble) -> Outcome,
+) -> Result<Ensemble, Violation> {
     // The same seed gives the same ensemble.
     let mut later = aged(seed, plan(3), elections, 5)?;
     let leader = later.leader()?;
     write(&mut later, leader, 20)?;
     later.run_for(6000)?;
+    finish(&mut later)?;
     let mut ensemble = aged(seed, plan(3), 0, 5)?;
     assert_eq!(ensemble.identity(0), later.identity(0));
     ensemble.give_files_from(0, &later);
@@ -145,6 +155,22 @@ fn a_member_stays_out_if_the_others_were_set_back() {
                 (0, Some(Mismatch::Lacks(_))) | (1, Some(Mismatch::OtherTransaction(_))) => Ok(()),
                 other => panic!("{other:?}"),
             }
+        });
+    }
+}
+
+#[test]
+fn a_tree_that_ends_in_a_snapshot_is_not_continued_with_another_log() {
+    for writes in [40, 700] {
+        with_seeds(|seed| {
+            let mut ensemble = set_back_after(seed, 1, |later| later.snapshot(0))?;
+            write_on_leader(&mut ensemble, writes)?;
+            let files = ensemble.data_files(0);
+            ensemble.start(0)?;
+            ensemble.run_for(3000)?;
+            // The simulator compares the tree of every server that serves.
+            assert!(ensemble.serves(0) && ensemble.data_files(0).is_superset(&files));
+            Ok(())
         });
     }
 }

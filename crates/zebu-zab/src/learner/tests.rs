@@ -261,7 +261,7 @@ fn a_loaded_tree_counts_once_it_is_on_disk() {
         follower.hear(LeaderMessage::Snap { zxid: zxid(1, 9) }),
         vec![Effect(LearnerEffect::LoadSnapshot)]
     );
-    follower.learner.snapshot_loaded(zxid(1, 9), Millis(3));
+    follower.learner.snapshot_loaded(zxid(1, 9), 0, Millis(3));
     assert!(follower.learner.into_history().is_none());
 
     let mut follower = Follower::new();
@@ -339,7 +339,7 @@ fn a_committed_change_is_saved_before_the_history_that_has_it() {
 
     let mut follower = Follower::new();
     follower.hear(LeaderMessage::Snap { zxid: zxid(1, 9) });
-    follower.learner.snapshot_loaded(zxid(1, 9), Millis(3));
+    follower.learner.snapshot_loaded(zxid(1, 9), 0, Millis(3));
     let installed = follower.hear_new_leader(config(new));
     let expected = [
         RoleOutput::ConfigProposed(config(new)),

@@ -10,6 +10,7 @@ use zebu_proto::quorum::{
 
 use super::*;
 use crate::evidence::{self, Mismatch, OwnSide, Verdict, is_foreign};
+use crate::history::digest_of;
 
 /// How long a server takes no notice of a leader that it has refused. The others can then elect one of their own, and
 /// this server tries again in case the leader's data was replaced.
@@ -380,6 +381,10 @@ impl Peer {
             },
             nearest: found.map(|found| found.zxid).or(without_txn),
             checksum: found.map(|found| evidence::checksum(&found.txn)),
+            digest: match found {
+                Some(found) => digest_of(&found.txn),
+                None => without_txn.and_then(|zxid| history.digest_at(zxid)),
+            },
         })
     }
 
@@ -402,6 +407,7 @@ impl Peer {
             testimony: Some(Testimony {
                 nearest: Some(part.before),
                 checksum: part.before_txn.as_deref().map(evidence::checksum),
+                digest: part.before_txn.as_deref().and_then(digest_of),
                 ..first
             }),
         };

@@ -326,7 +326,7 @@ fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     };
     peer.receive_from_leader(info, None, now, &mut out);
     peer.receive_from_leader(LeaderMessage::Snap { zxid: tree }, None, now, &mut out);
-    peer.snapshot_loaded(tree, now, &mut out);
+    peer.snapshot_loaded(tree, 0, now, &mut out);
     peer.receive_from_leader(LeaderMessage::Proposal { zxid: proposed, txn }, None, now, &mut out);
     peer.receive_from_leader(LeaderMessage::NewLeader { epoch, config: None }, None, now, &mut out);
     peer.snapshot_installed(&mut out);
