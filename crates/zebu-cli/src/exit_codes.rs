@@ -125,6 +125,7 @@ mod tests {
         page.push_str(&table("lock", &crate::scripting::lock::CODES));
         page.push_str(&table("watch", &crate::scripting::watch::CODES));
         page.push_str(&table("purge", &purge::CODES));
+        page.push_str(&table("repair", &crate::repair::CODES));
         page.push_str(&table("top", crate::activity::TOP_CODES));
         page.push_str(&table("who", crate::activity::WHO_CODES));
         for command in ["completions", "man"] {

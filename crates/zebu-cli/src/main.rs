@@ -18,6 +18,7 @@ mod past;
 mod pod;
 mod protection;
 mod purge;
+mod repair;
 mod scripting;
 mod serve;
 mod shell;
@@ -66,6 +67,7 @@ enum Command {
     Bench(bench::Bench),
     Inspect(inspect::Inspect),
     Purge(purge::Purge),
+    Repair(repair::Repair),
     Word(status::Word),
     #[command(flatten)]
     Manual(manual::Command),
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
         Command::Bench(command) => command.run(),
         Command::Inspect(command) => command.run(),
         Command::Purge(command) => command.run(),
+        Command::Repair(command) => command.run(),
         Command::Word(command) => command.run(),
         Command::Manual(command) => command.run(),
         Command::Pod(command) => command.run(),

@@ -86,4 +86,14 @@ pub enum Fault {
     ConfirmsUnrelayed,
     /// A learner confirms the pause for a handover, but continues to forward requests.
     ForwardsAfterPause,
+    /// A server stands for election as usual although it knows that its tree differs.
+    StandsWithDoubtedTree,
+    /// A leader has learners replace their tree without a quorum for its own.
+    JudgesTreesAlone,
+    /// A leader stays although a quorum has another tree.
+    LeadsWithWrongTree,
+    /// A leader sends a tree that differs from its history's digests before any comparison.
+    SendsDoubtedTree,
+    /// A learner asks for the leader's tree each time that it is outvoted.
+    RepairsInVain,
 }

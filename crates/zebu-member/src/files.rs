@@ -39,7 +39,10 @@ impl<O: Outside> Member<O> {
         if let Some(last) = truncate_after {
             out.truncate_log(last, self.old_files())?;
         }
-        let recent = out.reload()?;
+        let (recent, remains) = out.reload()?;
+        if let Some(remains) = remains {
+            self.follow_up(out, |peer, _, effects| peer.found_damage(remains, effects));
+        }
         let last = recent.last();
         if last != self.node.applied() {
             self.end_hold_for_new_tree(out);
@@ -65,6 +68,7 @@ impl<O: Outside> Member<O> {
         }
         out.release_files();
         out.install_tree(received, self.old_files())?;
+        self.trees.was_repaired |= self.peer.wants_tree();
         self.continue_log(out, last);
         Ok(())
     }

@@ -38,6 +38,7 @@ impl<O: Outside> Member<O> {
     /// Returns what becomes of the files that the leader's history replaces.
     pub(crate) fn old_files(&self) -> OldFiles {
         match self.peer.must_keep_files() {
+            _ if self.peer.wants_tree() => OldFiles::KeepAsDamaged,
             true => OldFiles::Keep,
             false => OldFiles::Delete,
         }

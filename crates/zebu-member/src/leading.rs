@@ -162,6 +162,7 @@ impl<O: Outside> Member<O> {
                 return Ok(());
             }
             self.note_offers(id, &run[0]);
+            self.note_offer_to_compare(id, &run[0]);
             match run {
                 [message] if self.take_learners_beat(out, id, message) => {}
                 [message] if self.take_report(id, message) => {}
@@ -217,6 +218,10 @@ impl<O: Outside> Member<O> {
                 self.ask_peer(out, |peer, now, effects| {
                     peer.receive_from_learner(id, message, now, effects)
                 })
+            }
+            LearnerMessage::Tree(report) => {
+                self.tree_reported(out, id, *report);
+                Ok(())
             }
             // Client requests may be forwarded only once the learner has caught up, and only while this server is the
             // active leader. Otherwise, disconnect the learner.
@@ -309,8 +314,20 @@ impl<O: Outside> Member<O> {
                 out.save_current_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }
-            LeaderEffect::Send(id, message) => self.send_with_beat(out, id, &message),
+            LeaderEffect::Send(id, message) => {
+                if matches!(message, LeaderMessage::UpToDate) {
+                    self.compare_with(id);
+                }
+                self.send_with_beat(out, id, &message);
+            }
             LeaderEffect::SendToEach(ids, message) => out.broadcast(&ids, &message),
+            LeaderEffect::SendSnapshot(id) if self.withholds_tree(out, id) => {
+                self.lead(
+                    out,
+                    LeaderEffect::Close(id, "this server's tree may be wrong, and is being compared"),
+                )?;
+                self.follow_up(out, |peer, _, effects| peer.learner_lost(id, effects));
+            }
             LeaderEffect::SendSnapshot(id) => {
                 // Apply all committed transactions first, so that the tree that is sent to the learner contains them.
                 self.commit(out)?;

@@ -164,6 +164,7 @@ impl<O: Outside> Member<O> {
                 self.revalidated(out, session, Revalidation::Resumed(resumption));
                 return Ok(());
             }
+            LeaderMessage::Ping { zxid } if self.take_tree_ping(out, zxid)? => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_leaders_beat(out, zxid) => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_handover_ping(out, zxid)? => return Ok(()),
@@ -327,7 +328,8 @@ impl<O: Outside> Member<O> {
             LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
                 info.protocol_version |= REPORTS_ROOM | TAKES_PART | ASKS_TO_DRAIN;
-                info.protocol_version |= self.offer_for_terms() | self.node.record_limit_bits();
+                info.protocol_version |=
+                    self.offer_for_terms() | self.offer_to_compare() | self.node.record_limit_bits();
             }
             _ => {}
         }

@@ -41,6 +41,7 @@ mod room;
 mod routes;
 mod settling;
 mod terms;
+mod trees;
 mod without_log;
 
 pub use crate::contact::ContactTimes;
@@ -48,5 +49,5 @@ pub use crate::fault::Fault;
 pub use crate::handover::{DrainAnswer, DrainWish, MoveRefusal};
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};
-pub use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, OldFiles, Outside};
+pub use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, OldFiles, Outside, TreeFinding};
 pub use crate::routes::Route;

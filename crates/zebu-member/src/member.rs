@@ -27,6 +27,7 @@ use crate::room::{FullDisk, RoomReports};
 use crate::routes::Master;
 use crate::settling::{Looking, Settling};
 use crate::terms::Agreements;
+use crate::trees::Trees;
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
@@ -94,6 +95,7 @@ pub struct Member<O: Outside> {
     pub(crate) agreements: Agreements,
     pub(crate) revalidations: Revalidations,
     pub(crate) handover: Handover,
+    pub(crate) trees: Trees,
     /// Whether this server has handed over, and lets another one win the next election.
     pub(crate) has_handed_over: bool,
     /// The server that this observer syncs from.
@@ -158,6 +160,7 @@ impl<O: Outside> Member<O> {
             agreements: Agreements::default(),
             revalidations: Revalidations::default(),
             handover: Handover::default(),
+            trees: Trees::default(),
             has_handed_over: false,
             master: Master::default(),
             connections: 0,
@@ -465,7 +468,9 @@ impl<O: Outside> Member<O> {
         self.send_revalidations(out);
         // Send acknowledgements and commits now, so that other servers do not wait while this one applies transactions.
         out.flush_links();
-        self.commit(out)
+        self.commit(out)?;
+        self.watch_trees(out);
+        Ok(())
     }
 
     fn tick(&mut self, out: &mut O) -> Result<(), Stopped> {

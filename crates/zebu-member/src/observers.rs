@@ -46,6 +46,8 @@ impl<O: Outside> Member<O> {
                     peer.receive_from_learner(id, message, now, effects)
                 });
             }
+            // Only a leader asks for it.
+            LearnerMessage::Tree(_) => {}
             LearnerMessage::Ping { sessions, .. } => {
                 // Remember the observer's active sessions, to report them when the leader next pings this follower.
                 // Skip unknown sessions, so that an observer cannot exhaust this server's memory.

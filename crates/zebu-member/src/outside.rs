@@ -11,7 +11,7 @@ use zebu_proto::quorum::{
 };
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
-use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory};
+use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory, Remains};
 
 use crate::routes::Route;
 
@@ -86,12 +86,13 @@ pub trait Outside {
     /// If the disk fails.
     fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped>;
 
-    /// Reloads the server's data from disk, replacing the in-memory tree. Returns the most recent transactions. Called
-    /// only between `release_files` and `resume_files`, while no client is being served.
+    /// Reloads the server's data from disk, replacing the in-memory tree. Returns the most recent transactions, and
+    /// what is left if the files are damaged. The tree is empty then. Called only between `release_files` and
+    /// `resume_files`, while no client is being served.
     ///
     /// # Errors
-    /// If the disk fails, or its files are invalid.
-    fn reload(&mut self) -> Result<RecentHistory, Stopped>;
+    /// If the disk fails, or its files are damaged and the other servers cannot repair them.
+    fn reload(&mut self) -> Result<(RecentHistory, Option<Remains>), Stopped>;
 
     /// Replaces all data on disk with a tree that the leader has sent. Called only between `release_files` and
     /// `resume_files`.
@@ -198,6 +199,21 @@ pub enum OldFiles {
     Delete,
     /// They may be the only copy of something. What Java ZooKeeper would keep stays under another name.
     Keep,
+    /// They hold a wrong tree, and stay under a name that no purge deletes.
+    KeepAsDamaged,
+}
+
+/// What a comparison of the trees at a transaction has shown about this server's.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TreeFinding {
+    /// A quorum has the leader's tree. This learner now asks for it.
+    Outvoted(Zxid),
+    /// The same after a repair. This learner keeps its tree.
+    OutvotedAgain(Zxid),
+    /// A quorum has another tree. This leader now hands over.
+    LeaderOutvoted(Zxid),
+    /// No tree has a quorum, but a follower's fits the history and this leader's does not. It now hands over.
+    LeaderDoubted(Zxid),
 }
 
 /// A port that accepts learners.
@@ -261,6 +277,8 @@ pub enum Event<'a> {
     Truncating(Zxid),
     /// This server does not join the others, because their history is not its own. That lasts until it serves again.
     Refused(Mismatch),
+    /// This server's tree differs from those of others.
+    Tree(TreeFinding),
     /// An ensemble configuration has taken effect.
     ConfigActivated(&'a QuorumConfig),
     /// Another server has sent an ensemble configuration that cannot be decoded.

@@ -57,6 +57,7 @@ impl<O: Outside> Member<O> {
         self.room_reports = RoomReports::default();
         self.revalidations = Revalidations::default();
         self.agreements.end_role();
+        self.trees.end_role();
         if let Some(contact) = &mut self.contact {
             contact.end_links();
         }
@@ -107,6 +108,8 @@ impl<O: Outside> Member<O> {
         // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
         let lacks_room = out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono());
         self.peer.yield_leadership(lacks_room || self.has_handed_over);
+        let doubts_tree = self.doubts_tree(out) && !self.has(Fault::StandsWithDoubtedTree);
+        self.peer.doubt_tree(doubts_tree);
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let now = out.host().mono();
         let read_only_at = self.holding.since().map_or(now, |since| since.max(now)).plus(grace_ms);
@@ -143,6 +146,7 @@ impl<O: Outside> Member<O> {
         if let Duty::Looking(looking) = &mut self.duty
             && looking.read_only_at.take_if(|at| *at <= now).is_some()
             && self.peer.refusal().is_none()
+            && !self.peer.is_damaged()
         {
             self.apply_log(out, None)?;
             self.serve(out, MemberRole::ReadOnly, None, Node::begin_reading);
@@ -154,6 +158,7 @@ impl<O: Outside> Member<O> {
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
         self.end_hold_if_disowned(out, epoch);
+        self.forget_wrong_leader(out);
         let leader = Some(self.meet_leader(epoch));
         if role == MemberRole::Leader {
             let membership = self.membership();

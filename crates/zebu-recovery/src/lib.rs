@@ -11,6 +11,8 @@
 //! Recovery does fail if there is proof that data is missing or wrong: a gap in the zxids within an epoch (detected by
 //! the store), or a snapshot that contradicts the log.
 
+mod damage;
+
 use bytes::Bytes;
 use zebu_proto::snapshot::NodeRecord;
 use zebu_proto::txn::TxnRecord;
@@ -18,6 +20,8 @@ use zebu_proto::{AclList, SessionId, Zxid};
 use zebu_store::{Recovered, RecoverySink, SinkError, SnapshotDigest, Store, StoreError};
 use zebu_tree::{Divergence, Loader, Replayed, Settings, Tree, Verdict};
 use zebu_zab::{Proposal, RecentHistory, follows};
+
+pub use self::damage::{Damage, Loaded, Salvage, accept_loss_if_asked, restore_or_await_repair};
 
 /// Loads the newest snapshot in a data directory and replays the log onto it.
 ///

@@ -12,6 +12,7 @@ use zebu_http::HttpThread;
 use zebu_node::auth::AuthConfig;
 use zebu_node::{ContainerConfig, Node, NodeConfig, Replica};
 use zebu_proto::{Id, OwnerRules, Sid};
+use zebu_recovery::Loaded;
 use zebu_store::{Compression, Disk, RealDisk, Store, StoreOptions};
 use zebu_tree::{QuotaRefused, Settings, access};
 
@@ -102,10 +103,20 @@ impl Server {
         };
         let quota_refusals = Arc::<QuotaRefusals>::default();
         let settings = tree_settings(&config, quota_refusals.clone());
-        let load = || recovery::restore(&store, settings, recent_count);
+        let load = || {
+            recovery::accept_loss_if_asked(&store, &settings)?;
+            let (list, sid) = (&config.ensemble.membership, config.server_id.unwrap_or_default());
+            let can_be_repaired = config.is_distributed() && recovery::others_are_quorum(list, sid);
+            recovery::restore(&store, settings, recent_count, can_be_repaired)
+        };
         // Loading can take a while, so start a thread that rejects clients in the meantime. Skip this for a new data
         // directory, which loads faster than a thread can start.
-        let (tree, recovered, recent) = match store.is_new() {
+        let Loaded {
+            tree,
+            recovered,
+            recent,
+            damage,
+        } = match store.is_new() {
             true => load()?,
             false => ports.turn_away_during(&config, load)?,
         };
@@ -119,16 +130,18 @@ impl Server {
         for damaged in &recovered.damaged_snapshots {
             tracing::warn!(target: LOG_TARGET, %damaged, "skipped a damaged snapshot; the state was restored from an older one and the log");
         }
-        tracing::info!(
-            target: LOG_TARGET,
-            data_dir = %config.data_dir.display(),
-            zxid = %recovered.last_zxid,
-            nodes = tree.node_count(),
-            txns_replayed = recovered.txns,
-            "data directory loaded"
-        );
-        if !recovered.trustworthy && config.is_distributed() {
-            recovery::log_missing_data(&store, &recovered);
+        if damage.is_none() {
+            tracing::info!(
+                target: LOG_TARGET,
+                data_dir = %config.data_dir.display(),
+                zxid = %recovered.last_zxid,
+                nodes = tree.node_count(),
+                txns_replayed = recovered.txns,
+                "data directory loaded"
+            );
+            if !recovered.trustworthy && config.is_distributed() {
+                recovery::log_missing_data(&store, &recovered);
+            }
         }
         let mut replica = Replica::new(tree);
         let now = clock.now();
@@ -176,7 +189,7 @@ impl Server {
             let room = RoomThread::start(&shared)?;
             prepare_disk(&shared, needs_snapshot)?;
             let host = start_writers(&shared)?;
-            let data = ensemble::own_data(&shared.storage.store, &recovered, recent)?;
+            let data = ensemble::own_data(&shared, &recovered, recent, damage)?;
             let driver = ensemble::start(node, host, data)?;
             let of_thread = shared.clone();
             let thread = guarded(&shared, "zebu-node", move || node_thread::run(&of_thread, driver))?;
@@ -373,6 +386,7 @@ fn store_options(config: &Config) -> StoreOptions {
         auto_create_dir: storage.datadir_autocreate,
         // A standalone server may create an empty database, because it has no other server to copy the data from.
         auto_create_db: config.storage.db_autocreate || !config.is_distributed(),
+        is_member: config.is_distributed(),
         ..defaults
     }
 }

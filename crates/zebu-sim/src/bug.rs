@@ -6,7 +6,7 @@
 
 use zebu_member::Fault;
 use zebu_node::HoldFault;
-use zebu_zab::{IdentityRule, Remedy};
+use zebu_zab::{IdentityRule, Remedy, RepairRule};
 
 /// A fault that can be injected into a simulated server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -217,6 +217,30 @@ pub enum Bug {
     StalledLeaderStays,
     /// A client's event is handled before earlier ones that still wait in the node thread's queue.
     QueueOvertaken,
+    /// A member whose snapshots and logs are gone votes with the epoch in its files.
+    EpochWithoutDataVotes,
+    /// Recovery does not check where a log's header says that the previous one ends.
+    LogHeadersIgnored,
+    /// A damaged member votes with the part of its history that it can read.
+    DamagedMemberVotes,
+    /// A restart forgets that the files were damaged, or that their repair is not complete.
+    DamageForgotten,
+    /// A member that has lost `acceptedEpoch` joins a leader although another candidate may have its promise.
+    LostPromiseIgnored,
+    /// A server tells a member without data that it follows a leader whose epoch it has not accepted.
+    UnpromisedFollowerAnswers,
+    /// A damaged member takes the tree of a leader that lacks its committed history.
+    LackingLeaderRepairs,
+    /// A member that knows that its tree differs wins an election among equal histories.
+    DoubtedTreeStands,
+    /// A leader that knows that its tree differs sends it to learners at once.
+    DoubtedTreeSent,
+    /// A leader makes followers replace their trees without a quorum for its own.
+    TreesJudgedAlone,
+    /// A leader stays although a quorum agrees on another tree.
+    WrongLeaderStays,
+    /// A member whose tree differs again after a repair is repaired again and again.
+    TreeRepairedInVain,
 }
 
 impl Bug {
@@ -266,6 +290,11 @@ impl Bug {
             Self::ExpiredWithoutQuorum => Some(Fault::ExpiresWithoutQuorum),
             Self::UncommittedAppliedEarly => Some(Fault::AppliesLogEarly),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
+            Self::DoubtedTreeStands => Some(Fault::StandsWithDoubtedTree),
+            Self::DoubtedTreeSent => Some(Fault::SendsDoubtedTree),
+            Self::TreesJudgedAlone => Some(Fault::JudgesTreesAlone),
+            Self::WrongLeaderStays => Some(Fault::LeadsWithWrongTree),
+            Self::TreeRepairedInVain => Some(Fault::RepairsInVain),
             _ => None,
         }
     }
@@ -294,8 +323,18 @@ impl Bug {
         }
     }
 
+    /// Returns the rule about repairs that this bug switches off.
+    pub(crate) const fn without_repair_rule(self) -> Option<RepairRule> {
+        match self {
+            Self::LostPromiseIgnored => Some(RepairRule::AwaitLostPromise),
+            Self::UnpromisedFollowerAnswers => Some(RepairRule::AnswerAfterPromise),
+            Self::LackingLeaderRepairs => Some(RepairRule::JudgeByRemains),
+            _ => None,
+        }
+    }
+
     /// All faults.
-    pub const ALL: [Self; 91] = [
+    pub const ALL: [Self; 103] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -387,5 +426,17 @@ impl Bug {
         Self::LonelyWinnerIgnored,
         Self::StalledLeaderStays,
         Self::QueueOvertaken,
+        Self::EpochWithoutDataVotes,
+        Self::LogHeadersIgnored,
+        Self::DamagedMemberVotes,
+        Self::DamageForgotten,
+        Self::LostPromiseIgnored,
+        Self::UnpromisedFollowerAnswers,
+        Self::LackingLeaderRepairs,
+        Self::DoubtedTreeStands,
+        Self::DoubtedTreeSent,
+        Self::TreesJudgedAlone,
+        Self::WrongLeaderStays,
+        Self::TreeRepairedInVain,
     ];
 }

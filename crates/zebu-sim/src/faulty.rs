@@ -10,11 +10,11 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, Zxid};
 use zebu_store::{EpochFile, LogIterator, Replaced, Store, StoreError};
 use zebu_tree::Tree;
-use zebu_zab::{LogPart, Proposal, RecentHistory};
+use zebu_zab::{LogPart, Proposal, RecentHistory, Remains};
 
 use crate::Bug;
 use crate::java;
-use crate::server::{Dump, Machine, Stored, copy_of, load, write_snapshot, write_snapshot_for};
+use crate::server::{Dump, Machine, Stored, copy_of, load, load_with, write_snapshot, write_snapshot_for};
 
 /// State used only for injecting [`Bug`] faults.
 #[derive(Debug, Default)]
@@ -78,7 +78,7 @@ impl Machine {
     }
 
     /// Reads the tree and the history from disk.
-    pub(crate) fn read_history(&mut self) -> Stored<(Tree, RecentHistory)> {
+    pub(crate) fn read_history(&mut self) -> Stored<(Tree, RecentHistory, Option<Remains>)> {
         let applied = self.tree().last_zxid();
         let sync = std::mem::take(&mut self.wrong.sync);
         let failed_over = self.wrong.failed_over.take();
@@ -88,9 +88,10 @@ impl Machine {
             let store = Store::open(Arc::new(disk), self.store.options().clone())?;
             cut_files(&store, applied, OldFiles::Delete)?;
             let (tree, _, recent) = load(&store)?;
-            return Ok((tree, recent));
+            return Ok((tree, recent, None));
         }
-        let (mut tree, _, mut recent) = load(&self.store)?;
+        let loaded = load_with(&self.store, self.can_be_repaired)?;
+        let (mut tree, mut recent) = (loaded.tree, loaded.recent);
         if let Some(last) = self.wrong.truncated.take() {
             tree.set_last_zxid(last);
             recent.truncate(last);
@@ -113,7 +114,7 @@ impl Machine {
             tree.set_last_zxid(proposal.zxid);
             recent.push(proposal);
         }
-        Ok((tree, recent))
+        Ok((tree, recent, loaded.damage.map(|damage| damage.remains)))
     }
 
     /// Truncates the log after `wanted`.
@@ -207,6 +208,8 @@ impl Machine {
 fn cut_files(store: &Store, last: Zxid, old: OldFiles) -> Stored<()> {
     match store.truncate_log_with(last, replaced(old)) {
         Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
+        // The reload that follows finds the damage too, or shows that the log was not cut.
+        Err(error) if error.damaged_file().is_some() => Ok(()),
         Err(error) => Err(error),
     }
 }
@@ -215,6 +218,7 @@ const fn replaced(old: OldFiles) -> Replaced {
     match old {
         OldFiles::Delete => Replaced::Deleted,
         OldFiles::Keep => Replaced::Kept,
+        OldFiles::KeepAsDamaged => Replaced::Damaged,
     }
 }
 

@@ -3,7 +3,7 @@
 //! [`run`] starts an ensemble and injects faults for a while:
 //!
 //! * Servers: pauses, clock jumps, and crashes that lose unsynced data or interrupt a disk operation.
-//! * Disks: failed syncs, low or exhausted space, and wiped data.
+//! * Disks: failed syncs, low or exhausted space, wiped data, and damaged files.
 //! * Network: one-way and two-way partitions, lost connections, and long delays.
 //!
 //! Meanwhile, clients write, sync, read, set watches, move between servers and fall silent. After the faults stop,
@@ -34,6 +34,7 @@
 //! * I16: a held connection receives nothing that is uncommitted. It is closed in time, and if its session has moved or
 //!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
+//! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -51,7 +52,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use bug::Bug;
-pub use world::{Ensemble, Impairment, Op, Part};
+pub use world::{Ensemble, Harm, Impairment, Op, Part};
 pub use zebu_proto::CreateMode;
 pub use zebu_store::sim_disk::{Fault, Random};
 
@@ -87,6 +88,8 @@ pub struct Plan {
     /// Enables three more faults: switching between zebu and Java ZooKeeper on restart, crashing while saving a tree
     /// from the leader, and losing log files.
     pub is_mixed: bool,
+    /// Whether files of a minority of the voters, and of any observer, are damaged. Needs a fixed membership.
+    pub has_damage: bool,
     /// Whether a minority of the voters is impaired after the random faults, while the others must serve. Needs a fixed
     /// membership without groups.
     pub has_lasting_faults: bool,
@@ -131,7 +134,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 32] = [
+    pub const ALL: [(&str, Self); 35] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -369,6 +372,22 @@ impl Plan {
                 ..Self::WRITING
             },
         ),
+        ("damaged", Self::DAMAGED),
+        (
+            "damaged-of-five",
+            Self {
+                voters: 5,
+                observers: 1,
+                ..Self::DAMAGED
+            },
+        ),
+        (
+            "damaged-mixed",
+            Self {
+                is_mixed: true,
+                ..Self::DAMAGED
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -404,6 +423,14 @@ impl Plan {
         ..Self::HELD
     };
 
+    const DAMAGED: Self = Self {
+        has_damage: true,
+        clients: 3,
+        fault_ms_max: 2000,
+        request_ms_max: 150,
+        ..Self::DEFAULT
+    };
+
     const LASTING: Self = Self {
         has_lasting_faults: true,
         clients: 2,
@@ -429,6 +456,7 @@ impl Plan {
         has_observer_masters: false,
         observers_write_log: true,
         is_mixed: false,
+        has_damage: false,
         has_lasting_faults: false,
         has_leader_changes: false,
         has_busy_clients: false,
@@ -490,8 +518,10 @@ pub struct Report {
     pub starts_for_both: u64,
     /// Number of times that a server was started as a simulated Java ZooKeeper server.
     pub java_starts: u64,
-    /// Number of times that a server refused to start because an operator had deleted its newest log file.
-    pub lost_logs: u64,
+    /// Number of times that files of a server were damaged.
+    pub damages: u64,
+    /// Number of times that a server found its files damaged, and waited for a repair.
+    pub repairs: u64,
     /// Number of ensemble configurations that took effect.
     pub changes: u64,
     /// Number of client sessions created.
@@ -540,7 +570,8 @@ impl Report {
         self.refused += other.refused;
         self.starts_for_both += other.starts_for_both;
         self.java_starts += other.java_starts;
-        self.lost_logs += other.lost_logs;
+        self.damages += other.damages;
+        self.repairs += other.repairs;
         self.changes += other.changes;
         self.sessions += other.sessions;
         self.renewals += other.renewals;

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use zebu_member::{Member, MemberConfig};
 use zebu_node::{Node, NodeConfig, Standalone};
 use zebu_proto::quorum::EnsembleId;
+use zebu_recovery::Loaded;
 use zebu_store::sim_disk::SimDisk;
 use zebu_store::{Replaced, Store, StoreOptions};
 use zebu_tree::{Settings, Tree};
@@ -20,7 +21,8 @@ use zebu_zab::{OwnHistory, Peer, PeerConfig};
 
 pub(crate) use self::driver::{ClientEvent, Driver};
 pub(crate) use self::files::{
-    Dump, Stored, check_replayed, copy_of, dump, fingerprint, load, received, write_snapshot, write_snapshot_for,
+    Dump, Stored, check_replayed, copy_of, dump, fingerprint, load, load_with, received, spoiled, write_snapshot,
+    write_snapshot_for,
 };
 pub(crate) use self::machine::{Conditions, Kept, Machine, Stop};
 pub(crate) use self::steps::{Packet, Step};
@@ -69,19 +71,40 @@ pub(crate) struct Setup {
     pub(crate) interrupted: Option<Dump>,
 }
 
+impl Setup {
+    const fn keeps_identity(&self) -> bool {
+        self.fresh_id.is_some() && !self.is_standalone
+    }
+
+    /// Returns whether the process waits for a repair if its files are damaged.
+    pub(crate) fn can_be_repaired(&self) -> bool {
+        let list = self.peer.members.committed();
+        self.keeps_identity() && list.contains_quorum_where(|sid| sid != self.peer.sid)
+    }
+}
+
 impl Process {
     /// Loads the state from disk and starts a process.
     pub(crate) fn start(disk: &SimDisk, mut setup: Setup) -> Stored<Self> {
         let options = StoreOptions {
             prealloc_bytes: 0,
             auto_create_db: setup.bug == Some(Bug::WipedVotes),
+            is_member: setup.keeps_identity() && setup.bug != Some(Bug::EpochWithoutDataVotes),
             ..StoreOptions::new("/data")
         };
         let store = Store::open(Arc::new(disk.clone()), options)?;
         if let Some(dump) = &setup.interrupted {
             write_snapshot_for(&store, dump, Replaced::Deleted)?;
         }
-        let (tree, recovered, recent) = load(&store)?;
+        zebu_recovery::accept_loss_if_asked(&store, &Settings::default())?;
+        let Loaded {
+            tree,
+            mut recovered,
+            recent,
+            damage,
+        } = load_with(&store, setup.can_be_repaired())?;
+        // An empty directory has no vote in the simulator, but it has one by default.
+        recovered.trustworthy |= setup.bug == Some(Bug::EpochWithoutDataVotes) && damage.is_none();
         setup.peer.is_untrusted = !recovered.trustworthy;
         // Write the initial empty snapshot, unless the server has lost its data. An empty snapshot would hide the loss,
         // because the data directory would look intact at the next startup.
@@ -107,7 +130,11 @@ impl Process {
             machine.stand_alone();
             Driver::Standalone(Box::new(Standalone::new(node, setup.node.tick_ms, &mut machine)))
         } else {
-            let mut peer = Peer::new(setup.peer, own, recent).with_log();
+            let remains = damage.map(|damage| damage.remains);
+            let mut peer = Peer::new(setup.peer, own, recent).with_log().with_remains(remains);
+            if let Some(rule) = setup.bug.and_then(Bug::without_repair_rule) {
+                peer.switch_off_repair_rule(rule);
+            }
             if let Some(fresh_id) = fresh_id {
                 peer = peer.with_identity(identity, fresh_id);
             }

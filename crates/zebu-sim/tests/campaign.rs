@@ -84,6 +84,14 @@ fn invariants_hold_with_other_group_layouts() {
 }
 
 #[test]
+fn invariants_hold_with_damaged_files() {
+    for plan in ["damaged", "damaged-of-five", "damaged-mixed"] {
+        let total = campaign(plan, 20);
+        assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_with_local_sessions() {
     campaign("local-sessions", 30);
 }
@@ -96,7 +104,7 @@ fn invariants_hold_in_read_only_mode() {
 #[test]
 fn invariants_hold_when_servers_switch_to_java_and_back() {
     let total = campaign("mixed", 40);
-    for count in [total.java_starts, total.starts_for_both, total.lost_logs] {
+    for count in [total.java_starts, total.starts_for_both, total.repairs] {
         assert!(count > 0, "{total:?}");
     }
 }
@@ -393,6 +401,18 @@ fn every_injectable_bug_is_covered() {
         Bug::DeafLeaderStands,
         Bug::LonelyWinnerIgnored,
         Bug::StalledLeaderStays,
+        Bug::EpochWithoutDataVotes,
+        Bug::LogHeadersIgnored,
+        Bug::DamagedMemberVotes,
+        Bug::DamageForgotten,
+        Bug::LostPromiseIgnored,
+        Bug::UnpromisedFollowerAnswers,
+        Bug::LackingLeaderRepairs,
+        Bug::DoubtedTreeStands,
+        Bug::DoubtedTreeSent,
+        Bug::TreesJudgedAlone,
+        Bug::WrongLeaderStays,
+        Bug::TreeRepairedInVain,
     ];
     assert_eq!(others, in_scenarios);
 }

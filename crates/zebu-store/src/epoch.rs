@@ -6,7 +6,7 @@ use std::path::Path;
 
 use zebu_proto::{Epoch, Sid, Zxid};
 
-use crate::store::Shared;
+use crate::store::{Shared, read_text};
 use crate::{Disk, Store, StoreError};
 
 /// One of the two files that contain an epoch.
@@ -45,6 +45,9 @@ pub struct Epochs {
     pub current: Epoch,
 }
 
+/// No leader can follow this epoch, so a file that names it or a later one is damaged.
+pub(crate) const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
+
 /// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. At startup, a Java server falls back
 /// on this file if its last transaction is from a later epoch than `currentEpoch`.
 const ANNOUNCEMENT: &str = "currentEpoch.tmp";
@@ -79,21 +82,43 @@ impl Store {
     /// # Errors
     /// If the files contradict the data or each other, cannot be read, or cannot be written.
     pub fn load_epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
+        let shared = self.shared();
+        if shared.is_damaged() {
+            // The member must not claim the epoch of a history that it has lost. Its files stay as they are.
+            let accepted = shared.readable_epoch(EpochFile::Accepted)?.unwrap_or_default();
+            let current = Epoch(0);
+            return Ok(Epochs { accepted, current });
+        }
+        let epochs = self.check_epochs(last)?;
+        for (file, epoch) in [
+            (EpochFile::Accepted, epochs.accepted),
+            (EpochFile::Current, epochs.current),
+        ] {
+            if self.read_epoch(file)? != Some(epoch) {
+                self.write_epoch(file, epoch)?;
+            }
+        }
+        // Remove any leftover `currentEpoch.tmp`. A Java server could otherwise adopt the epoch in that file later,
+        // without having that epoch's history on disk.
+        shared.remove_announcement()?;
+        Ok(epochs)
+    }
+
+    /// Returns the epochs of a history that ends with `last`, without changing a file.
+    pub(crate) fn check_epochs(&self, last: Zxid) -> Result<Epochs, StoreError> {
+        let path = self.shared().snapshot_dir.join(EpochFile::Accepted.name());
         let found = self.read_epoch(EpochFile::Current)?;
         let current = found.unwrap_or_default().max(last.epoch());
-        let accepted = match self.read_epoch(EpochFile::Accepted)? {
-            Some(accepted) => accepted,
-            // If `acceptedEpoch` is missing, set it to the current epoch, which the server must have accepted.
-            None => {
-                self.write_epoch(EpochFile::Accepted, current)?;
-                current
-            }
-        };
+        // If `acceptedEpoch` is missing, it is the current epoch, which the server must have accepted.
+        let accepted = self.read_epoch(EpochFile::Accepted)?.unwrap_or(current);
+        if accepted >= LAST_EPOCH {
+            return Err(StoreError::NotANumber { path });
+        }
         // A server accepts a leader's epoch before it receives any data from that leader, so the accepted epoch must
         // not be lower than the current epoch.
         if accepted < current {
             return Err(StoreError::EpochContradiction {
-                path: self.shared().snapshot_dir.join(EpochFile::Accepted.name()),
+                path,
                 found: accepted,
                 reason: if found == Some(current) {
                     "currentEpoch"
@@ -103,12 +128,6 @@ impl Store {
                 wanted: current,
             });
         }
-        if found != Some(current) {
-            self.write_epoch(EpochFile::Current, current)?;
-        }
-        // Remove any leftover `currentEpoch.tmp`. A Java server could otherwise adopt the epoch in that file later,
-        // without having that epoch's history on disk.
-        self.shared().remove_announcement()?;
         Ok(Epochs { accepted, current })
     }
 
@@ -127,7 +146,17 @@ impl Shared {
         file.read(&*self.disk, &self.snapshot_dir)
     }
 
+    /// Like [`Shared::read_epoch`], but a damaged file counts as missing.
+    pub(crate) fn readable_epoch(&self, file: EpochFile) -> Result<Option<Epoch>, StoreError> {
+        match self.read_epoch(file) {
+            Ok(epoch) => Ok(epoch.filter(|epoch| *epoch < LAST_EPOCH)),
+            Err(StoreError::NotANumber { .. }) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
     pub(crate) fn write_epoch(&self, file: EpochFile, epoch: Epoch) -> Result<(), StoreError> {
+        self.commit_to_repair()?;
         let dir = &self.snapshot_dir;
         if file == EpochFile::Accepted {
             return self.write_whole(dir, file.name(), epoch.to_string().as_bytes());
@@ -152,8 +181,7 @@ impl Shared {
 
     fn remove_announcement(&self) -> Result<(), StoreError> {
         let path = self.snapshot_dir.join(ANNOUNCEMENT);
-        let exists = self.disk.exists(&path);
-        if exists.map_err(|error| StoreError::io("access", &path, error))? {
+        if self.exists(&path)? {
             self.remove_in_order(&self.snapshot_dir, [path])?;
         }
         Ok(())
@@ -181,16 +209,6 @@ fn read_number(disk: &dyn Disk, path: &Path) -> Result<Option<i64>, StoreError> 
 
 /// Reads the short first line of a file, without the spaces around it. Returns `None` if the file does not exist.
 pub(crate) fn first_line(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StoreError> {
-    let read = |error| StoreError::io("read", path, error);
-    if !disk.exists(path).map_err(read)? {
-        return Ok(None);
-    }
-    // This buffer is large enough for any valid number, which has at most 20 characters.
-    let mut bytes = [0; 64];
-    let count = disk
-        .open(path)
-        .and_then(|file| file.read_at(&mut bytes, 0))
-        .map_err(read)?;
-    let line = bytes[..count].split(|byte| *byte == b'\n').next().unwrap_or_default();
-    Ok(Some(String::from_utf8_lossy(line).trim().to_owned()))
+    let text = read_text(disk, path)?;
+    Ok(text.map(|text| text.lines().next().unwrap_or_default().trim().to_owned()))
 }

@@ -1,4 +1,5 @@
-//! Errors returned by the store. Each message says what failed, in which file, and how to fix it.
+//! Errors returned by the store. Each message says what failed, and in which file. It also says how to fix it, except
+//! for damage: there, the remedy depends on whether other servers have the data.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,7 +12,7 @@ use zebu_proto::{Epoch, Zxid};
 use crate::disk::is_out_of_space;
 use crate::recover::SinkError;
 
-/// An error from a store operation. The message names the file and says how to fix the problem.
+/// An error from a store operation. The message names the file.
 #[derive(Clone, Debug, Error)]
 #[non_exhaustive]
 pub enum StoreError {
@@ -83,10 +84,7 @@ pub enum StoreError {
         problem: SnapshotProblem,
     },
     /// There are snapshots, but none can be loaded.
-    #[error(
-        "none of the {tried} snapshots can be loaded; error in the newest: {newest}{}",
-        replacement(newest)
-    )]
+    #[error("none of the {tried} snapshots can be loaded; error in the newest: {newest}")]
     NoUsableSnapshot {
         /// Number of snapshots that were tried.
         tried: usize,
@@ -95,10 +93,7 @@ pub enum StoreError {
     },
     /// A snapshot is damaged. An older snapshot can be loaded, but the log lacks some of the transactions needed to
     /// bring it up to date.
-    #[error(
-        "{damaged}; an older snapshot can be loaded, but the log lacks the transactions from there to {zxid}{}",
-        replacement(damaged)
-    )]
+    #[error("{damaged}; an older snapshot can be loaded, but the log lacks the transactions from there to {zxid}")]
     SnapshotLost {
         /// What is wrong with the damaged snapshot.
         damaged: Box<Self>,
@@ -115,11 +110,56 @@ pub enum StoreError {
         /// Path of the oldest log file.
         path: PathBuf,
     },
+    /// The log continues a history whose snapshot is gone.
+    #[error("{} continues a snapshot that is missing", path.display())]
+    MissingSnapshot {
+        /// Path of the oldest log file.
+        path: PathBuf,
+    },
+    /// The history ends before a transaction that was durable.
+    #[error("{}: the history ends with {last}, but {note} says that it was on disk up to {synced}", path.display())]
+    ShortHistory {
+        /// Path of the newest log file, or of the snapshot if there is no log.
+        path: PathBuf,
+        /// The last transaction that was found.
+        last: Zxid,
+        /// A later transaction that was durable.
+        synced: Zxid,
+        /// Name of the marker that says so.
+        note: &'static str,
+    },
+    /// A member has followed a leader, but has neither a snapshot nor a log.
+    #[error("{} says {epoch}, but there is neither a snapshot nor a log", path.display())]
+    EpochWithoutData {
+        /// Path of the file `currentEpoch`.
+        path: PathBuf,
+        /// The epoch in that file.
+        epoch: Epoch,
+    },
+    /// An earlier start has found damage, or an operator wants the data replaced, and no repair has followed.
+    #[error("{} says that the data must be repaired: {description}", path.display())]
+    AwaitsRepair {
+        /// Path of the file `zebu.damaged`.
+        path: PathBuf,
+        /// What that file says about the cause.
+        description: String,
+    },
+    /// The log directory of a member is empty, although it had a log.
+    #[error(
+        "{} is empty, but had a log. Mount the volume of dataLogDir; only if that is lost for good, run zebu repair {} \
+         and start again",
+        path.display(),
+        data_dir.display()
+    )]
+    EmptyLogDirectory {
+        /// Path of the empty `version-2` directory.
+        path: PathBuf,
+        /// `dataDir`.
+        data_dir: PathBuf,
+    },
     /// The newest log file is missing. It contained acknowledged transactions.
     #[error(
-        "{} is missing, and with it acknowledged transactions: there is no newer log or snapshot. Check that the disk of \
-         dataLogDir is mounted, or put the file back; in an ensemble whose other members are healthy, empty dataDir/version-2 \
-         and dataLogDir/version-2 and let the leader fill them. To continue without those transactions, remove {}",
+        "{} is missing, and with it acknowledged transactions: {} names it, and there is no newer log or snapshot",
         path.display(),
         note.display()
     )]
@@ -131,8 +171,7 @@ pub enum StoreError {
     },
     /// The recovery sink refused a transaction.
     #[error(
-        "{}: the transaction {zxid} at byte {offset} cannot be applied: {source}. Restore the directory from a copy; in \
-         an ensemble whose other members are healthy, empty this directory and let the leader fill it",
+        "{}: the transaction {zxid} at byte {offset} cannot be applied: {source}",
         path.display()
     )]
     Rejected {
@@ -147,8 +186,7 @@ pub enum StoreError {
     },
     /// Recovery read every file successfully, but the recovered state is incomplete. `RecoverySink::end` detects this.
     #[error(
-        "{}: the data ends at {zxid}, and {source}. Restore the directory from a copy; in an ensemble whose other \
-         members are healthy, empty this directory and let the leader fill it",
+        "{}: the data ends at {zxid}, and {source}",
         path.display()
     )]
     Unfinished {
@@ -160,7 +198,7 @@ pub enum StoreError {
         source: Arc<SinkError>,
     },
     /// A file that should contain a number contains something else.
-    #[error("{} does not contain a number: correct the file, or restore it from a copy", path.display())]
+    #[error("{} does not contain a number that is valid there", path.display())]
     NotANumber {
         /// Path of the invalid file.
         path: PathBuf,
@@ -173,8 +211,7 @@ pub enum StoreError {
     },
     /// An epoch file contradicts the data or the other epoch file.
     #[error(
-        "{}: epoch {found}, but {reason} has epoch {wanted}. The directory mixes files of different servers or times: restore \
-         the whole directory from one copy, or empty it and let the leader fill it",
+        "{}: epoch {found}, but {reason} has epoch {wanted}. One of them is damaged, or from another server or time",
         path.display()
     )]
     EpochContradiction {
@@ -198,6 +235,37 @@ pub enum StoreError {
 }
 
 impl StoreError {
+    /// Returns the file that shows damage. Returns `None` for errors that other data would not cure, such as missing
+    /// permissions.
+    #[must_use]
+    pub fn damaged_file(&self) -> Option<&Path> {
+        match self {
+            Self::Io { action, path, source } => (*action == "read" && is_unreadable(source)).then_some(path),
+            Self::Log(damage) => Some(&damage.path),
+            Self::NoUsableSnapshot { newest: cause, .. } | Self::SnapshotLost { damaged: cause, .. } => {
+                cause.damaged_file()
+            }
+            Self::Snapshot { path, .. }
+            | Self::LogWithoutSnapshot { path }
+            | Self::MissingSnapshot { path }
+            | Self::ShortHistory { path, .. }
+            | Self::EpochWithoutData { path, .. }
+            | Self::AwaitsRepair { path, .. }
+            | Self::MissingLog { path, .. }
+            | Self::Rejected { path, .. }
+            | Self::Unfinished { path, .. }
+            | Self::NotANumber { path }
+            | Self::EpochContradiction { path, .. } => Some(path),
+            Self::MissingDirectory { .. }
+            | Self::Locked { .. }
+            | Self::Misplaced { .. }
+            | Self::Record { .. }
+            | Self::EmptyLogDirectory { .. }
+            | Self::Name { .. }
+            | Self::TruncateImpossible { .. } => None,
+        }
+    }
+
     pub(crate) fn io(action: &'static str, path: &Path, source: io::Error) -> Self {
         Self::Io {
             action,
@@ -221,25 +289,23 @@ fn remedy(error: &io::Error) -> &'static str {
     }
 }
 
-/// Returns advice on how to replace an unreadable snapshot. For I/O errors, returns an empty string, because the
-/// snapshot may be intact and those errors carry their own advice.
-const fn replacement(error: &StoreError) -> &'static str {
-    match error {
-        StoreError::Io { .. } => "",
-        _ => {
-            ". Restore a snapshot from a copy; in an ensemble whose other members are healthy, empty this directory and \
-             let the leader fill it"
-        }
+/// Returns whether the disk or the file system reports that stored bytes are lost: `EIO`, or Linux's `EBADMSG` and
+/// `EUCLEAN` for a wrong checksum and a corrupt structure.
+pub(crate) fn is_unreadable(error: &io::Error) -> bool {
+    match error.raw_os_error() {
+        Some(5) => true,
+        Some(74 | 117) => cfg!(target_os = "linux"),
+        _ => false,
     }
 }
 
 /// Position and kind of damage in a log.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error(
-    "{}: {problem} at byte {offset}, {}. {}",
+    "{}: {problem} at byte {offset}, {}{}",
     path.display(),
     Neighbours { before: *before, after: *after },
-    problem.remedy()
+    problem.hint()
 )]
 pub struct LogDamage {
     /// The log file.
@@ -312,28 +378,19 @@ pub enum LogProblem {
 }
 
 impl LogProblem {
-    const fn remedy(self) -> &'static str {
+    /// Returns the likely cause, where the problem does not name it.
+    const fn hint(self) -> &'static str {
         match self {
-            Self::Name(_) => "Rename the file to log.<first transaction in hex>",
-            Self::Gap(_) | Self::EmptyFile => {
-                "A log file is missing or incomplete: put it back, or restore the directory from a copy; in an \
-                 ensemble whose other members are healthy, empty the directory and let the leader fill it"
-            }
-            Self::Hole => {
-                "If this is a copy that was made while a server wrote to the file, copy the file again, or cut the copy at that \
-                 byte with truncate -s. Otherwise the file is damaged: restore the directory from a copy and check the disk; \
-                 in an ensemble whose other members are healthy, empty the directory and let the leader fill it"
-            }
+            Self::Name(_) => ". The name must be log.<first transaction in hex>",
+            Self::Gap(_) | Self::EmptyFile => ". An earlier log file or a snapshot is missing or incomplete",
+            Self::Hole => ". A copy that was made while a server wrote to the file can look like this",
             Self::Header
             | Self::Short
             | Self::Length(_)
             | Self::Checksum
             | Self::EndMark
             | Self::NoTransaction
-            | Self::Order(_) => {
-                "The file is damaged: restore the directory from a copy and check the disk; in an ensemble whose \
-                 other members are healthy, empty the directory and let the leader fill it"
-            }
+            | Self::Order(_) => "",
         }
     }
 }

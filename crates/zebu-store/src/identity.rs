@@ -4,11 +4,13 @@
 //! id=5f0c2a9be1d47733
 //! firmness=founded
 //! committed=200000017 2
+//! synced=200000015
 //! check=38df121f
 //! ```
 //!
-//! The third line is optional: a committed zxid in hexadecimal, and the epoch in which that became known. The last line
-//! is the Adler-32 of the lines before it, because one wrong digit would lock the member out.
+//! The third line is optional: a committed zxid in hexadecimal, and the epoch in which that became known. So is the
+//! fourth: the part of that history that was durable here. No leader takes it back, so a log that ends earlier is
+//! damaged. The last line is the Adler-32 of the lines before it, because one wrong digit would lock the member out.
 //!
 //! Java and earlier releases of zebu ignore the file, so they can replace the history and leave the file behind. To
 //! notice that, a member ends `currentEpoch` with a line break. All servers read such a file, and the others write it
@@ -21,11 +23,9 @@ use zebu_proto::quorum::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, Ide
 use zebu_proto::{Epoch, Zxid};
 
 use crate::layout::IDENTITY_FILE;
-use crate::store::Shared;
+use crate::store::{Shared, read_text};
 use crate::{EpochFile, Store, StoreError};
 
-/// Valid contents of both files are shorter than this.
-const TEXT_BYTES_MAX: usize = 128;
 const FIRMNESS: [(Firmness, &str); 3] = [
     (Firmness::Tentative, "tentative"),
     (Firmness::Agreed, "agreed"),
@@ -40,15 +40,21 @@ pub(crate) struct IdentityFile {
     /// The newest record. Never locked during a write.
     wanted: Mutex<Option<IdentityRecord>>,
     /// The record on disk. Locked during a write.
-    written: Mutex<Option<IdentityRecord>>,
+    written: Mutex<Option<Contents>>,
+}
+
+/// What the file says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Contents {
+    record: IdentityRecord,
+    synced: Option<Zxid>,
 }
 
 impl IdentityFile {
     /// Notes that the file is gone.
     pub(crate) fn forget(&self) {
-        for record in [&self.wanted, &self.written] {
-            *record.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        }
+        *self.wanted.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.written.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Returns what follows the number in `currentEpoch`.
@@ -65,10 +71,12 @@ impl Store {
     /// If the disk fails.
     pub fn load_identity(&self) -> Result<Option<IdentityRecord>, StoreError> {
         let shared = self.shared();
-        let found = parse(&shared.read_text(IDENTITY_FILE)?);
+        let found = shared.read_identity()?;
         *shared.identity.written.lock().unwrap_or_else(PoisonError::into_inner) = found;
-        let is_current = shared.read_text(EpochFile::Current.name())?.ends_with('\n');
-        let record = found.map(|found| match is_current {
+        // Other software leaves a number in the file, so a damaged member keeps its identity without one.
+        let is_current =
+            shared.was_last_to_follow()? || shared.is_damaged() && shared.readable_epoch(EpochFile::Current)?.is_none();
+        let record = found.map(|found| found.record).map(|found| match is_current {
             true => found,
             false => IdentityRecord {
                 identity: EnsembleIdentity::tentative(found.identity.id),
@@ -97,40 +105,70 @@ impl Store {
         let shared = self.shared();
         let mut written = shared.identity.written.lock().unwrap_or_else(PoisonError::into_inner);
         let wanted = *shared.identity.wanted.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(record) = wanted.filter(|_| wanted != *written) {
-            // After a failure, the file may have either record.
-            *written = None;
-            shared.write_whole(&shared.snapshot_dir, IDENTITY_FILE, text(record).as_bytes())?;
-            *written = wanted;
-        }
-        Ok(())
+        let Some(record) = wanted.filter(|_| wanted != written.map(|written| written.record)) else {
+            return Ok(());
+        };
+        let flushed = Zxid(shared.last_flushed.load(Ordering::SeqCst));
+        let synced = record.committed.map(|mark| mark.zxid.min(flushed));
+        let synced = synced.filter(|_| shared.options.force_sync);
+        shared.write_identity(&mut written, Contents { record, synced })
     }
 }
 
 impl Shared {
-    /// Reads a short file in the snapshot directory. A missing file counts as empty.
-    fn read_text(&self, name: &str) -> Result<String, StoreError> {
-        let path = self.snapshot_dir.join(name);
-        let failed = |error| StoreError::io("read", &path, error);
-        if !self.disk.exists(&path).map_err(failed)? {
-            return Ok(String::new());
-        }
-        let mut bytes = [0; TEXT_BYTES_MAX];
-        let read = self.disk.open(&path).and_then(|file| file.read_at(&mut bytes, 0));
-        Ok(String::from_utf8_lossy(&bytes[..read.map_err(failed)?]).into_owned())
+    fn read_identity(&self) -> Result<Option<Contents>, StoreError> {
+        Ok(read_text(&*self.disk, &self.snapshot_dir.join(IDENTITY_FILE))?.and_then(|text| parse(&text)))
+    }
+
+    fn write_identity(&self, written: &mut Option<Contents>, contents: Contents) -> Result<(), StoreError> {
+        // After a failure, the file may have either record.
+        *written = None;
+        self.write_whole(&self.snapshot_dir, IDENTITY_FILE, text(contents).as_bytes())?;
+        *written = Some(contents);
+        Ok(())
+    }
+
+    /// Returns whether no other software has followed a leader since a member that keeps the identity did.
+    fn was_last_to_follow(&self) -> Result<bool, StoreError> {
+        let text = read_text(&*self.disk, &self.snapshot_dir.join(EpochFile::Current.name()))?;
+        Ok(text.is_some_and(|text| text.ends_with('\n')))
+    }
+
+    /// Returns the zxid that the history must reach according to the identity file.
+    pub(crate) fn synced_by_identity(&self) -> Result<Option<Zxid>, StoreError> {
+        let is_believed = self.options.is_member && self.was_last_to_follow()?;
+        Ok(self
+            .read_identity()?
+            .filter(|_| is_believed)
+            .and_then(|found| found.synced))
+    }
+
+    /// Makes the identity file claim nothing after `last`. Only a leader with another history takes back so much.
+    pub(crate) fn shorten_identity(&self, last: Zxid) -> Result<(), StoreError> {
+        let mut written = self.identity.written.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(found) = self.read_identity()?.filter(|found| found.synced > Some(last)) else {
+            return Ok(());
+        };
+        let (committed, synced) = (None, None);
+        let record = IdentityRecord {
+            committed,
+            ..found.record
+        };
+        self.write_identity(&mut written, Contents { record, synced })
     }
 }
 
-fn text(record: IdentityRecord) -> String {
+fn text(Contents { record, synced }: Contents) -> String {
     let EnsembleIdentity { id, firmness } = record.identity;
     let (_, firmness) = FIRMNESS[firmness as usize];
     let mark = |mark: CommitMark| format!("committed={:x} {}\n", mark.zxid.0, mark.epoch);
     let committed = record.committed.map(mark).unwrap_or_default();
-    let lines = format!("id={id}\nfirmness={firmness}\n{committed}");
+    let synced = synced.map(|zxid| format!("synced={:x}\n", zxid.0)).unwrap_or_default();
+    let lines = format!("id={id}\nfirmness={firmness}\n{committed}{synced}");
     format!("{lines}check={:x}\n", simd_adler32::adler32(&lines.as_bytes()))
 }
 
-fn parse(file: &str) -> Option<IdentityRecord> {
+fn parse(file: &str) -> Option<Contents> {
     let value = |key| file.lines().find_map(|line| line.strip_prefix(key));
     let id = EnsembleId(u64::from_str_radix(value("id=")?, 16).ok()?);
     let (firmness, _) = FIRMNESS
@@ -144,7 +182,9 @@ fn parse(file: &str) -> Option<IdentityRecord> {
         })
     });
     let identity = EnsembleIdentity { id, firmness };
-    Some(IdentityRecord { identity, committed }).filter(|record| text(*record) == file)
+    let record = IdentityRecord { identity, committed };
+    let synced = value("synced=").and_then(|zxid| i64::from_str_radix(zxid, 16).ok().map(Zxid));
+    Some(Contents { record, synced }).filter(|contents| text(*contents) == file)
 }
 
 #[cfg(test)]
@@ -194,9 +234,9 @@ mod tests {
 
     #[test]
     fn a_damaged_file_counts_as_missing() {
-        let whole = text(RECORD);
-        assert_eq!(parse(&whole), Some(RECORD));
-        assert!(whole.len() < TEXT_BYTES_MAX);
+        let (record, synced) = (RECORD, Some(Zxid(i64::MAX)));
+        let whole = text(Contents { record, synced });
+        assert_eq!(parse(&whole), Some(Contents { record, synced }));
         for len in 0..whole.len() {
             assert_eq!(parse(&whole[..len]), None, "{len}");
             let changed = format!("{}3{}", &whole[..len], &whole[len + 1..]);

@@ -27,8 +27,19 @@ impl Shared {
     pub(crate) fn install(&self, snapshot: &Path, zxid: Zxid, replaced: Replaced) -> Result<(), StoreError> {
         let dir = &self.snapshot_dir;
         let path = dir.join(layout::snapshot_name(zxid, self.options.compression));
-        let disposal = self.disposal(replaced)?;
-        self.keep_copy(&disposal, &path)?;
+        let disposal = match self.begin_repair_copy()? {
+            // Without `currentEpoch`, all servers take the epoch from the data. The marker guards this state.
+            Some(disposal) => {
+                self.dispose(&disposal, dir, [dir.join(EpochFile::Current.name()), path.clone()])?;
+                disposal
+            }
+            None => {
+                let disposal = self.disposal(replaced)?;
+                self.keep_copy(&disposal, &path)?;
+                disposal
+            }
+        };
+        self.expect_no_more(zxid)?;
         let newer_epoch = self.newer_epoch(zxid)?;
         if let Some(epoch) = newer_epoch {
             self.leave_epoch_open(epoch)?;
@@ -41,7 +52,8 @@ impl Shared {
         }
         self.remove_all_but(&path, &disposal)?;
         self.trust(&path);
-        Ok(())
+        self.end_repair_copy()?;
+        self.remove_old_damaged_copies()
     }
 
     /// Returns the epoch of `zxid` if it is higher than the one stored in `currentEpoch`. Returns `None` otherwise, or

@@ -34,6 +34,10 @@ pub(crate) const EXPECTED_LOG_FILE: &str = "zebu.expected-log";
 pub(crate) const REFILLING_FILE: &str = "zebu.refilling";
 /// File with the identity of the ensemble. See `identity.rs`.
 pub(crate) const IDENTITY_FILE: &str = "zebu.ensemble";
+/// Marker file that exists while a member waits for a repair. See `damage.rs`.
+pub(crate) const DAMAGED_FILE: &str = "zebu.damaged";
+/// File by which an operator accepts the loss of damaged data. See `damage.rs`.
+pub(crate) const ACCEPT_LOSS_FILE: &str = "zebu.accept-loss";
 
 const LOG_PREFIX: &str = "log.";
 const SNAPSHOT_PREFIX: &str = "snapshot.";

@@ -17,16 +17,18 @@
 //! | `<dataDir>/version-2/zebu.refilling` | epoch of the leader that is replacing lost data | [`Store::set_refilling`] |
 //! | `<dataLogDir>/version-2/cut-from-log.*` | copies of bytes that recovery removed | [`Cut`] |
 //! | `<dataDir>/version-2/zebu.ensemble` | the identity of the ensemble | [`Store::load_identity`] |
-//! | `version-2/replaced-*`, `version-2/set-aside-*/` | histories that are out of use | [`Replaced`], [`Store::set_aside`] |
+//! | `<dataDir>/version-2/zebu.{damaged,accept-loss}` | the stage of a repair; an operator's decision | `damage.rs` |
+//! | `version-2/{replaced,damaged}-*`, `version-2/set-aside-*/` | histories that are out of use | [`Replaced`], [`Store::set_aside`] |
 //!
-//! Only zebu uses the last seven files. Java ZooKeeper ignores them.
+//! Only zebu uses the files from `zebu.lock` on. Java ZooKeeper ignores them.
 //!
 //! The crate guarantees that once [`LogWriter::flush`] has returned, [`Store::recover`] finds the flushed transactions
 //! after any crash. Recovery never returns part of a transaction. If files are damaged and acknowledged transactions
-//! may be missing, recovery fails. The error names the file and the offset, and says how to fix the problem.
+//! may be missing, recovery fails, and the error names the file ([`StoreError::damaged_file`]).
 //!
 //! To read the code, start with [`Store`] and then `recover.rs`.
 
+mod damage;
 mod disk;
 mod epoch;
 mod error;
@@ -47,6 +49,7 @@ mod snapshot;
 mod store;
 mod truncate;
 
+pub use damage::{RepairRequest, noted_damage};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk, SECTOR_BYTES};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};

@@ -34,6 +34,8 @@ pub struct StoreOptions {
     /// `db.autocreate`: whether a server with an empty directory may vote and lead, as in a new ensemble. If false, the
     /// server must first receive the state from a leader, unless the file `initialize` exists.
     pub auto_create_db: bool,
+    /// Whether the server belongs to an ensemble. Recovery then also checks the epoch files and the identity.
+    pub is_member: bool,
 }
 
 impl StoreOptions {
@@ -52,6 +54,7 @@ impl StoreOptions {
             trust_empty: false,
             auto_create_dir: true,
             auto_create_db: true,
+            is_member: false,
         }
     }
 }

@@ -21,7 +21,7 @@ pub struct Purged {
 
 impl Store {
     /// Deletes old files. Keeps the `retain` newest intact snapshots (at least one) and the log files needed to recover
-    /// from the oldest of them. Deletes nothing if there are fewer than `retain` intact snapshots.
+    /// from the oldest of them. Deletes nothing if there are fewer than `retain` intact snapshots, or before a repair.
     ///
     /// Any snapshot that this store did not load or write itself is read in full to verify it. An operator's copies
     /// ([`SnapshotFile::is_copy`]) are neither counted nor deleted.
@@ -29,6 +29,9 @@ impl Store {
     /// # Errors
     /// If the disk fails.
     pub fn purge(&self, retain: usize) -> Result<Purged, StoreError> {
+        if self.awaits_repair() {
+            return Ok(Purged::default());
+        }
         let mut snapshots = self.snapshots()?;
         snapshots.retain(|snapshot| !snapshot.is_copy());
         let Some(oldest) = self.oldest_kept(&snapshots, retain.max(1))? else {

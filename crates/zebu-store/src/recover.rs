@@ -144,6 +144,7 @@ impl Store {
         // Remove the `initialize` marker file at every startup, even if there is data. A leftover marker would allow a
         // new database to be created if the data were later lost.
         let may_start_new = self.may_start_new()?;
+        self.shared().check_not_damaged(None)?;
         let mut lost = self.load_snapshot(sink, &mut recovered)?;
         let files = self.logs()?;
         let rules = ReadRules {
@@ -155,11 +156,7 @@ impl Store {
         if recovered.snapshot.is_none() {
             match whole.first() {
                 None => self.check_new_database(&lost)?,
-                Some(_) if self.options().trust_empty => {}
-                Some(first) => {
-                    let path = first.path.clone();
-                    return Err(StoreError::LogWithoutSnapshot { path });
-                }
+                Some(first) => self.check_log_alone(first, &lost, rules)?,
             }
             lost.clear();
             recovered.needs_snapshot = true;
@@ -175,11 +172,14 @@ impl Store {
         let mut log = LogIterator::over(self.shared().disk.clone(), whole, base, rules)?;
         recovered.last_zxid = replay(&mut log, base, sink, &mut recovered.txns, lost)?;
         recovered.log_files = log.files().len();
+        let path = last_file(&log, recovered.snapshot.as_ref(), &self.shared().snapshot_dir);
         sink.end().map_err(|source| StoreError::Unfinished {
-            path: last_file(&log, recovered.snapshot.as_ref(), &self.shared().snapshot_dir),
+            path: path.clone(),
             zxid: recovered.last_zxid,
             source: Arc::new(source),
         })?;
+        self.check_complete(&recovered, files.last().map_or(path, |newest| newest.path.clone()))?;
+        self.shared().forget_damage()?;
         match &mut recovered.snapshot {
             // The copy keeps its name, and its owner may remove it at any time.
             Some(snapshot) if snapshot.is_copy() => recovered.needs_snapshot = true,
@@ -199,6 +199,82 @@ impl Store {
         let is_refilling = self.review_refill(may_start_new)?;
         recovered.trustworthy = may_start_new || !new && !is_refilling;
         Ok(recovered)
+    }
+
+    /// Passes to `sink` the history up to the first damage. Changes no file.
+    ///
+    /// # Errors
+    /// If the disk fails in a way that is no damage.
+    pub fn salvage(&self, sink: &mut dyn RecoverySink) -> Result<(), StoreError> {
+        let mut read = || {
+            let mut recovered = Recovered::default();
+            // Without a usable snapshot, the log may still begin with the first transaction.
+            if let Err(error) = self.load_snapshot(sink, &mut recovered)
+                && error.damaged_file().is_none()
+            {
+                return Err(error);
+            }
+            let rules = ReadRules {
+                rejoins: true,
+                ..self.read_rules()?
+            };
+            let mut files = self.logs()?;
+            // A Java server does not note in its log how the previous epoch has ended.
+            if recovered.snapshot.is_none() && files.first().is_some_and(|log| log.first.epoch().0 > 1) {
+                files.clear();
+            }
+            let base = recovered.snapshot.map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+            // `over` would open the last file first, and fail if that is the damaged one.
+            let mut log = LogIterator::until(self.shared().disk.clone(), files, base, Zxid(i64::MAX), rules)?;
+            replay(&mut log, base, sink, &mut 0, Vec::new()).map(|_| ())
+        };
+        read().or_else(|error| error.damaged_file().map(|_| ()).ok_or_else(|| error.clone()))
+    }
+
+    /// Checks that the history is as long as the markers and epoch files say. `newest` is the file where it ends.
+    fn check_complete(&self, recovered: &Recovered, newest: PathBuf) -> Result<(), StoreError> {
+        let (shared, last) = (self.shared(), recovered.last_zxid);
+        let notes = [
+            (layout::EXPECTED_LOG_FILE, shared.synced_by_note()?),
+            (layout::IDENTITY_FILE, shared.synced_by_identity()?),
+        ];
+        // A zxid with the counter 0 names no transaction.
+        let is_missed = |synced: &Zxid| *synced > last && synced.counter() != 0;
+        if let Some((note, synced)) = notes
+            .into_iter()
+            .find_map(|(note, synced)| Some((note, synced.filter(is_missed)?)))
+        {
+            return Err(StoreError::ShortHistory {
+                path: newest,
+                last,
+                synced,
+                note,
+            });
+        }
+        if self.options().is_member {
+            let current = self.check_epochs(last)?.current;
+            if recovered.snapshot.is_none() && recovered.txns == 0 && current.0 > 0 {
+                let path = shared.snapshot_dir.join(EpochFile::Current.name());
+                return Err(StoreError::EpochWithoutData { path, epoch: current });
+            }
+        }
+        shared.check_not_damaged(Some(last))
+    }
+
+    /// Checks that a log that begins with `first` is the whole history, as the logs of release 3.4 can be.
+    fn check_log_alone(&self, first: &LogFile, unfinished: &[Lost], rules: ReadRules) -> Result<(), StoreError> {
+        let is_trusted = self.options().trust_empty;
+        no_usable(
+            unfinished
+                .iter()
+                .filter(|lost| !is_trusted || (Zxid(1)..first.first).contains(&lost.zxid)),
+        )?;
+        let previous = LogFileReader::open(&*self.shared().disk, first.clone(), rules)?.previous();
+        let path = first.path.clone();
+        if first.first.counter() != 1 || previous > Some(Zxid::ZERO) {
+            return Err(StoreError::MissingSnapshot { path });
+        }
+        is_trusted.then_some(()).ok_or(StoreError::LogWithoutSnapshot { path })
     }
 
     /// Loads the newest usable snapshot into `sink`, and returns the damaged or incomplete snapshots that it skipped.
@@ -259,12 +335,8 @@ impl Store {
     /// - A snapshot from a later epoch than `currentEpoch`. A Java server leaves one behind if it stops while
     ///   downloading a snapshot from its first leader.
     fn check_new_database(&self, unfinished: &[Lost]) -> Result<(), StoreError> {
-        let current = match self.read_epoch(EpochFile::Current) {
-            Ok(current) => current,
-            // Treat an invalid `currentEpoch` file as missing, so that a standalone server can still start.
-            Err(StoreError::NotANumber { .. }) => None,
-            Err(error) => return Err(error),
-        };
+        // Treat an invalid `currentEpoch` file as missing, so that a standalone server can still start.
+        let current = self.shared().readable_epoch(EpochFile::Current)?;
         let is_acknowledged = |zxid: Zxid| current.is_none_or(|current| current >= zxid.epoch());
         no_usable(
             unfinished

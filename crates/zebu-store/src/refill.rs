@@ -64,16 +64,14 @@ impl Shared {
     }
 
     fn has_refill_marker(&self) -> Result<bool, StoreError> {
-        let marker = self.snapshot_dir.join(REFILLING_FILE);
-        let exists = self.disk.exists(&marker);
-        exists.map_err(|error| StoreError::io("access", &marker, error))
+        self.exists(&self.snapshot_dir.join(REFILLING_FILE))
     }
 }
 
 impl Store {
     /// Durably records that this server has lost its data, and that the leader of `epoch` is now sending a full copy.
-    /// Pass `None` once the copy is complete. Until then, [`Store::recover`] reports the data as untrustworthy, unless
-    /// `db.autocreate` or the `initialize` file allows a new database.
+    /// Pass `None` once the copy is complete, which also ends a repair. Until then, [`Store::recover`] reports the data as
+    /// untrustworthy, unless `db.autocreate` or the `initialize` file allows a new database.
     ///
     /// # Errors
     /// If the disk fails.
@@ -85,7 +83,7 @@ impl Store {
         if let Some(epoch) = epoch {
             let text = format!("0{epoch}");
             // An epoch file from before the copy must not look as if a Java server had finished the copy.
-            if self.read_epoch(EpochFile::Current)? == Some(epoch) {
+            if !shared.is_damaged() && self.read_epoch(EpochFile::Current)? == Some(epoch) {
                 shared.write_whole(dir, current, text.as_bytes())?;
             }
             return shared.write_whole(dir, REFILLING_FILE, text.as_bytes());
@@ -96,7 +94,7 @@ impl Store {
         {
             shared.write_whole(dir, current, shared.current_epoch_text(epoch)?.as_bytes())?;
         }
-        Ok(())
+        shared.end_repair()
     }
 
     /// Returns whether this server has no data or only a part of it, and needs a leader to send the rest. Does not

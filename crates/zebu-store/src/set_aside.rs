@@ -3,18 +3,23 @@
 //! | name | made when | deleted |
 //! |---|---|---|
 //! | `replaced-<n>.<name>` | a leader's history replaces files that it may not contain | by a purge, when Java would delete `<name>` |
+//! | `damaged-<n>.<name>` | a repair replaces them | when two later repairs have left their own |
 //! | the folder `set-aside-<label>` | an operator gives up the data of a member | never |
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use zebu_proto::Zxid;
+use zebu_proto::{Epoch, Zxid};
 
 use crate::layout::{self, IDENTITY_FILE, NEWEST_LOG_FILE};
 use crate::store::Shared;
 use crate::{DirEntry, Disk, EpochFile, LogFile, Store, StoreError};
 
 const REPLACED_PREFIX: &str = "replaced-";
+const DAMAGED_PREFIX: &str = "damaged-";
+/// How many repairs keep the files that they have replaced.
+const DAMAGED_COPIES_MAX: usize = 2;
 
 /// What becomes of the files that a leader's history replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,6 +28,8 @@ pub enum Replaced {
     Deleted,
     /// Those that Java ZooKeeper would keep are renamed, so that no server loads them.
     Kept,
+    /// They are wrong. They are renamed too, and no purge deletes them.
+    Damaged,
 }
 
 /// Where replaced files go: the prefix of their new names, or `None` if they are deleted.
@@ -30,30 +37,60 @@ pub(crate) struct Disposal(Option<String>);
 
 impl Disposal {
     pub(crate) const DELETE: Self = Self(None);
+
+    pub(crate) fn damaged(number: u32) -> Self {
+        Self(Some(format!("{DAMAGED_PREFIX}{number}.")))
+    }
 }
 
-/// Returns the number and the former name of a replaced file.
-fn parse_replaced(name: &str) -> Option<(u32, &str)> {
-    let (number, former) = name.strip_prefix(REPLACED_PREFIX)?.split_once('.')?;
+/// Returns the number and the former name of a file that was renamed with `prefix`.
+fn parse_renamed<'a>(prefix: &str, name: &'a str) -> Option<(u32, &'a str)> {
+    let (number, former) = name.strip_prefix(prefix)?.split_once('.')?;
     Some((number.parse().ok()?, former))
 }
 
 impl Shared {
     /// Chooses a prefix that no file has yet. Files of different histories can have the same name.
     pub(crate) fn disposal(&self, replaced: Replaced) -> Result<Disposal, StoreError> {
-        if replaced == Replaced::Deleted {
-            return Ok(Disposal::DELETE);
+        Ok(match replaced {
+            Replaced::Deleted => Disposal::DELETE,
+            Replaced::Kept => Disposal(Some(format!(
+                "{REPLACED_PREFIX}{}.",
+                self.next_number(REPLACED_PREFIX)?
+            ))),
+            Replaced::Damaged => Disposal::damaged(self.next_damaged_copy()?),
+        })
+    }
+
+    pub(crate) fn next_damaged_copy(&self) -> Result<u32, StoreError> {
+        self.next_number(DAMAGED_PREFIX)
+    }
+
+    fn next_number(&self, prefix: &str) -> Result<u32, StoreError> {
+        let last = self.renamed(prefix)?.into_iter().map(|(number, _)| number).max();
+        Ok(last.unwrap_or(0).saturating_add(1))
+    }
+
+    /// Lists the files that were renamed with `prefix`, with their numbers.
+    fn renamed(&self, prefix: &str) -> Result<Vec<(u32, PathBuf)>, StoreError> {
+        let mut found = Vec::new();
+        for dir in BTreeSet::from([&self.snapshot_dir, &self.log_dir]) {
+            let numbered = |entry: DirEntry| Some((parse_renamed(prefix, &entry.name)?.0, dir.join(&entry.name)));
+            let files = self.entries(dir)?.into_iter().filter(|entry| !entry.is_dir);
+            found.extend(files.filter_map(numbered));
         }
-        let mut last = 0;
-        for dir in [&self.snapshot_dir, &self.log_dir] {
-            let entries = self
-                .disk
-                .entries(dir)
-                .map_err(|error| StoreError::io("list", dir, error))?;
-            let numbers = entries.iter().filter_map(|entry| parse_replaced(&entry.name));
-            last = numbers.fold(last, |last, (number, _)| last.max(number));
+        Ok(found)
+    }
+
+    /// Deletes what earlier repairs have put aside, so that a failing disk does not fill up.
+    pub(crate) fn remove_old_damaged_copies(&self) -> Result<(), StoreError> {
+        let files = self.renamed(DAMAGED_PREFIX)?;
+        let numbers: BTreeSet<u32> = files.iter().map(|(number, _)| *number).collect();
+        let oldest_kept = numbers.into_iter().nth_back(DAMAGED_COPIES_MAX - 1);
+        for (_, path) in files.into_iter().filter(|(number, _)| Some(*number) < oldest_kept) {
+            self.remove_in_order(path.parent().unwrap_or(&path), [path.clone()])?;
         }
-        Ok(Disposal(Some(format!("{REPLACED_PREFIX}{}.", u64::from(last) + 1))))
+        Ok(())
     }
 
     /// Like [`Shared::remove_in_order`], but renames the files if they are to be kept.
@@ -66,7 +103,14 @@ impl Shared {
         let Some(prefix) = &disposal.0 else {
             return self.remove_in_order(dir, paths);
         };
-        self.move_in_order(dir, paths, dir, prefix)
+        for path in paths {
+            // An interrupted repair has put the original aside already, and this file came from the leader.
+            match self.exists(&moved(&path, dir, prefix))? {
+                true => self.remove_in_order(dir, [path])?,
+                false => self.move_in_order(dir, [path], dir, prefix)?,
+            }
+        }
+        Ok(())
     }
 
     /// Copies a snapshot that is about to be overwritten to the name that [`Shared::dispose`] would give it. It cannot
@@ -127,7 +171,7 @@ pub fn list_old_replaced(disk: &dyn Disk, dir: &Path, oldest: Zxid, logs: &[LogF
         None => layout::parse_snapshot_name(former).is_some_and(|(zxid, _)| zxid < oldest),
     };
     let mut entries = disk.entries(dir)?;
-    entries.retain(|entry| parse_replaced(&entry.name).is_some_and(|(_, former)| is_old(former)));
+    entries.retain(|entry| parse_renamed(REPLACED_PREFIX, &entry.name).is_some_and(|(_, former)| is_old(former)));
     Ok(entries)
 }
 
@@ -154,10 +198,15 @@ impl Store {
             created.map_err(|error| StoreError::io("create", folder, error))?;
             shared.sync_dir(dir)?;
         }
+        shared.commit_to_repair()?;
         shared.expect_no_log(Zxid::ZERO)?;
         let small = [EpochFile::Current.name(), EpochFile::Accepted.name(), IDENTITY_FILE];
         shared.move_in_order(data_dir, small.map(|name| data_dir.join(name)), &data, "")?;
         shared.identity.forget();
+        if shared.is_damaged() {
+            // The member has promised nothing to the ensemble that it is about to join.
+            shared.write_epoch(EpochFile::Accepted, Epoch(0))?;
+        }
         let logs = self.logs()?.into_iter().rev().map(|log| log.path);
         shared.move_in_order(log_dir, logs.chain([log_dir.join(NEWEST_LOG_FILE)]), &log, "")?;
         let snapshots = self.snapshots()?.into_iter().map(|snapshot| snapshot.path);

@@ -8,13 +8,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zebu_proto::Zxid;
 
+use crate::damage::Marker;
+use crate::error::is_unreadable;
 use crate::identity::IdentityFile;
 use crate::log::ReadRules;
 use crate::page_cache::CachedFiles;
 use crate::set_aside::Disposal;
 use crate::{
-    Disk, DiskLock, LogFile, LogIterator, LogWriter, SnapshotFile, SnapshotWriter, StoreError, StoreOptions, layout,
+    DirEntry, Disk, DiskLock, LogFile, LogIterator, LogWriter, SnapshotFile, SnapshotWriter, StoreError, StoreOptions,
+    layout,
 };
+
+/// The valid contents of markers and epoch files are shorter than this.
+pub(crate) const TEXT_BYTES_MAX: usize = 1024;
 
 /// An open data directory. It is locked against other processes until this value and everything created from it are
 /// dropped.
@@ -36,6 +42,8 @@ pub(crate) struct Shared {
     is_new: bool,
     /// See [`Store::awaits_refill`].
     pub(crate) awaits_refill: AtomicBool,
+    /// See [`Store::awaits_repair`].
+    pub(crate) repair: Mutex<Option<Marker>>,
     pub(crate) cached: CachedFiles,
     pub(crate) identity: IdentityFile,
     /// Snapshots that have been read or written in full since the store was opened. [`Store::purge`] does not verify
@@ -248,9 +256,8 @@ impl Store {
     /// If a directory cannot be read.
     pub fn dir_sizes(&self) -> Result<DirSizes, StoreError> {
         let size = |dir: &Path| {
-            let entries = self.shared.disk.entries(dir);
-            let entries = entries.map_err(|error| StoreError::io("list", dir, error))?;
-            Ok(entries.iter().map(|entry| entry.len).sum())
+            let entries = self.shared.entries(dir)?;
+            Ok::<_, StoreError>(entries.iter().map(|entry| entry.len).sum())
         };
         Ok(DirSizes {
             data_bytes: size(&self.shared.snapshot_dir)?,
@@ -268,6 +275,7 @@ impl Shared {
             options,
             is_new: false,
             awaits_refill: AtomicBool::new(false),
+            repair: Mutex::default(),
             last_flushed: AtomicI64::new(0),
             unpassed_snapshot: AtomicI64::new(0),
             cached: CachedFiles::default(),
@@ -293,6 +301,16 @@ impl Shared {
 
     pub(crate) fn expected_log(&self) -> MutexGuard<'_, Option<Zxid>> {
         self.expected_log.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn exists(&self, path: &Path) -> Result<bool, StoreError> {
+        let exists = self.disk.exists(path);
+        exists.map_err(|error| StoreError::io("access", path, error))
+    }
+
+    pub(crate) fn entries(&self, dir: &Path) -> Result<Vec<DirEntry>, StoreError> {
+        let entries = self.disk.entries(dir);
+        entries.map_err(|error| StoreError::io("list", dir, error))
     }
 
     /// Removes `paths`, which are all in `dir`, in the given order. Each removal is durable before the next one begins.
@@ -368,6 +386,21 @@ impl Shared {
         };
         write().map_err(|error| StoreError::io("write", &path, error))
     }
+}
+
+/// Reads a short text file, such as a marker. Returns `None` if it does not exist. A file on a bad sector counts as empty,
+/// like one with other damage.
+pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, StoreError> {
+    let failed = |error| StoreError::io("read", path, error);
+    if !disk.exists(path).map_err(failed)? {
+        return Ok(None);
+    }
+    let mut bytes = [0; TEXT_BYTES_MAX];
+    let count = match disk.open(path).and_then(|file| file.read_at(&mut bytes, 0)) {
+        Err(error) if is_unreadable(&error) => 0,
+        read => read.map_err(failed)?,
+    };
+    Ok(Some(String::from_utf8_lossy(&bytes[..count]).into_owned()))
 }
 
 /// Creates `dir` if necessary. Returns whether it was missing.

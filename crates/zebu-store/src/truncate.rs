@@ -48,13 +48,11 @@ impl Store {
         }
         let logs = self.logs()?;
         let shared = self.shared();
+        shared.expect_no_more(last)?;
         // Remove the snapshots first. Otherwise, after a crash, a leftover snapshot would restore transactions that are
         // no longer in the log.
         shared.discard_snapshots(&shared.disposal(replaced)?, tainted)?;
         let (kept, later): (Vec<LogFile>, Vec<LogFile>) = logs.into_iter().partition(|log| log.first <= to);
-        if let Some(first) = later.first() {
-            shared.expect_no_log(first.first)?;
-        }
         let later = later.into_iter().rev().map(|log| log.path);
         shared.remove_in_order(&shared.log_dir, later)?;
         if let Some(file) = kept.last() {

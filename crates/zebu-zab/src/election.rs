@@ -5,6 +5,8 @@
 //! when all reachable voters agree, because no better proposal can arrive.
 
 mod avoidance;
+mod reluctance;
+mod sending;
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,6 +16,7 @@ use zebu_proto::quorum::{NO_PROPOSAL, Notification, PeerState, Vote};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use self::avoidance::{ASKING_ROUND, Avoidance, Failures};
+use self::reluctance::Reluctance;
 use crate::history::NO_HISTORY;
 use crate::members::Members;
 use crate::remedy::Remedy;
@@ -81,6 +84,8 @@ pub(crate) struct Standing {
     /// Whether the server prefers not to lead. It then votes for any other candidate whose history is at least as
     /// recent as its own.
     pub(crate) yields: bool,
+    /// Whether the server's tree differs from the digests in its history. See `reluctance.rs`.
+    pub(crate) doubts_tree: bool,
 }
 
 /// The result of an election.
@@ -147,6 +152,7 @@ pub(crate) struct Election {
 struct Looking {
     proposal: Vote,
     avoidance: Avoidance,
+    reluctance: Reluctance,
     /// Votes in the current round, by sender.
     received: BTreeMap<Sid, Ballot>,
     /// Votes from servers that are already leading or following, whichever election round the votes belong to.
@@ -252,7 +258,11 @@ impl Election {
     #[must_use]
     pub(crate) fn deadline(&self) -> Option<Millis> {
         let looking = self.looking.as_ref()?;
-        let others = [looking.finalize_at, self.next_admission(&looking.avoidance)];
+        let others = [
+            looking.finalize_at,
+            self.next_admission(&looking.avoidance),
+            looking.reluctance.end(),
+        ];
         Some(others.into_iter().flatten().fold(looking.repeat_at, Millis::min))
     }
 
@@ -275,10 +285,13 @@ impl Election {
         } else {
             self.own_vote()
         };
-        self.round = if first == Vote::NONE { 0 } else { self.round + 1 };
+        let reluctance = self.begin_reluctance();
+        let has_candidate = first != Vote::NONE && reluctance == Reluctance::None;
+        self.round = if has_candidate { self.round + 1 } else { 0 };
         self.looking = Some(Looking {
             proposal: first,
             avoidance: self.begin_avoidance(now),
+            reluctance,
             received: BTreeMap::new(),
             outside: BTreeMap::new(),
             answered: BTreeMap::new(),
@@ -367,7 +380,10 @@ impl Election {
         if self.looking.as_ref()?.finalize_at.is_some_and(|at| at <= now) {
             return Some(self.decide(Outcome::Voted));
         }
-        if let Some(decision) = self.admit_candidates(now, out) {
+        if let Some(decision) = self
+            .admit_candidates(now, out)
+            .or_else(|| self.watch_reluctance(now, out))
+        {
             return Some(decision);
         }
         let looking = self.looking.as_mut()?;
@@ -451,6 +467,7 @@ impl Election {
         }
         self.weigh(from, notification, now, out)
             .or_else(|| self.admit_candidates(now, out))
+            .or_else(|| self.watch_reluctance(now, out))
     }
 
     /// Takes a voter's notification into account during an election.
@@ -721,80 +738,6 @@ impl Election {
 
     fn is_better(&self, new: &Vote, than: &Vote) -> bool {
         self.members.may_lead(new.leader) && new.order(than) == Ordering::Greater
-    }
-
-    /// Records the current proposal as this server's vote and sends it to all voters.
-    fn propose(&mut self, out: &mut Vec<Outgoing>) {
-        let (me, round) = (self.me, self.round);
-        if self.members.is_voter(me)
-            && let Some(looking) = &mut self.looking
-        {
-            let own = Ballot {
-                vote: looking.proposal,
-                round,
-                is_looking: true,
-                is_leading: false,
-                is_versioned: true,
-            };
-            looking.received.insert(me, own);
-        }
-        self.broadcast(out);
-    }
-
-    fn broadcast(&self, out: &mut Vec<Outgoing>) {
-        for to in self.members.known_voters() {
-            if to != self.me {
-                self.answer_running(to, out);
-            }
-        }
-    }
-
-    /// Asks the observers for their configuration, if the ensemble is reconfigurable. The request is an ordinary
-    /// election notification with this server's vote. Every reply includes the sender's configuration.
-    fn ask_observers(&self, out: &mut Vec<Outgoing>) {
-        if !self.members.is_dynamic() {
-            return;
-        }
-        for to in self.members.known_observers() {
-            if to != self.me {
-                self.answer_running(to, out);
-            }
-        }
-    }
-
-    /// Replies to a vote with this server's own proposal. Repeats of the same vote get at most one reply per resend
-    /// interval, because two servers could otherwise reply to each other endlessly.
-    fn answer_once(&mut self, to: Sid, heard: &Notification, out: &mut Vec<Outgoing>) {
-        let Some(looking) = &mut self.looking else { return };
-        let heard = ballot(heard);
-        if looking.answered.insert(to, heard) != Some(heard) {
-            self.answer_running(to, out);
-        }
-    }
-
-    fn answer_running(&self, to: Sid, out: &mut Vec<Outgoing>) {
-        let Some(looking) = &self.looking else { return };
-        let notification = Notification {
-            state: PeerState::Looking,
-            vote: looking.proposal,
-            round: if self.withholds_candidacy(looking) {
-                ASKING_ROUND
-            } else {
-                self.round
-            },
-            version: Notification::VERSION,
-        };
-        out.push(Outgoing { to, notification });
-    }
-
-    fn answer(&self, to: Sid, ballot: Ballot, out: &mut Vec<Outgoing>) {
-        let notification = Notification {
-            state: self.state,
-            vote: ballot.vote,
-            round: ballot.round,
-            version: Notification::VERSION,
-        };
-        out.push(Outgoing { to, notification });
     }
 }
 

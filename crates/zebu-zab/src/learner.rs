@@ -10,7 +10,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumConfig};
+use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumConfig, Testimony};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use crate::history::{NO_HISTORY, Proposal, RecentHistory, follows};
@@ -115,6 +115,11 @@ pub struct Learner {
     /// Whether to report an empty history, so that the leader sends the whole tree. Set if this server's data cannot be
     /// trusted, or if its log could not be truncated where the leader asked.
     wants_snapshot: bool,
+    /// See [`Learner::probe_log_at`].
+    probe: Option<Zxid>,
+    has_probed: bool,
+    /// This server follows no earlier epoch. It is `acceptedEpoch`, unless that promise is waived.
+    bound_to: Epoch,
     /// Proposals that have not been applied yet.
     pending: VecDeque<Proposal>,
     /// Number of `pending` proposals that have been appended to the log.
@@ -168,6 +173,9 @@ impl Learner {
             history,
             is_snapshot_pending: false,
             wants_snapshot: false,
+            probe: None,
+            has_probed: false,
+            bound_to: own.accepted_epoch,
             leaders_config: None,
             reconfigs: VecDeque::new(),
             pending: VecDeque::new(),
@@ -181,6 +189,26 @@ impl Learner {
     /// is not known to be new.
     pub(crate) const fn distrust_history(&mut self) {
         self.wants_snapshot = true;
+    }
+
+    /// Makes the learner first claim a history that ends with `last`, without a promise, so that the leader testifies from
+    /// its log. Works once in a role.
+    pub(crate) fn probe_log_at(&mut self, last: Zxid) {
+        self.probe = Some(last).filter(|_| !core::mem::replace(&mut self.has_probed, true));
+    }
+
+    /// Lets the learner follow any epoch from that of its history on. It gives no promise for one that is not above its
+    /// `acceptedEpoch`.
+    pub(crate) const fn waive_promise(&mut self) {
+        self.bound_to = self.own.current_epoch;
+    }
+
+    /// Returns whether this server has accepted its leader's epoch.
+    pub(crate) const fn has_promised(&self) -> bool {
+        !matches!(
+            self.stage,
+            Stage::Connecting | Stage::Introduced | Stage::SavingAccepted
+        )
     }
 
     /// The epoch of the established leader that this server follows.
@@ -285,7 +313,7 @@ impl Learner {
         self.received_at = now;
         self.stage = Stage::Introduced;
         let info = LearnerInfo::new(self.me, config);
-        let message = LearnerMessage::info(self.is_observer, self.own.accepted_epoch, info);
+        let message = LearnerMessage::info(self.is_observer, self.bound_to, info);
         out.push(LearnerEffect::Send(message).into());
     }
 
@@ -308,7 +336,9 @@ impl Learner {
         }
         match (message, self.stage) {
             (_, Stage::Over) => {}
-            (LeaderMessage::LeaderInfo { epoch, .. }, Stage::Introduced) => self.promise(epoch, out),
+            (LeaderMessage::LeaderInfo { epoch, testimony, .. }, Stage::Introduced) => {
+                self.promise(epoch, testimony, out)
+            }
             (LeaderMessage::Diff { .. }, Stage::Promised) => self.stage = Stage::Syncing,
             (LeaderMessage::Trunc { zxid }, Stage::Promised) => {
                 self.stage = Stage::Truncating;
@@ -360,8 +390,17 @@ impl Learner {
 
     // Discovery.
 
-    fn promise(&mut self, epoch: Epoch, out: &mut Effects) {
-        if epoch < self.own.accepted_epoch && !self.takes_any_epoch() {
+    /// The oldest epoch that this server may follow. An established leader counts on no observer, and begins no new epoch
+    /// for one whose `acceptedEpoch` is too high.
+    pub(crate) fn oldest_epoch(&self, testimony: Option<Testimony>) -> Epoch {
+        match self.is_observer && testimony.is_some_and(|testimony| testimony.is_established) {
+            true => self.own.current_epoch,
+            false => self.bound_to,
+        }
+    }
+
+    fn promise(&mut self, epoch: Epoch, testimony: Option<Testimony>, out: &mut Effects) {
+        if epoch < self.oldest_epoch(testimony) && !self.takes_any_epoch() {
             return self.leave("the leader's epoch is older than the one that was accepted", out);
         }
         self.epoch = epoch;
@@ -395,14 +434,18 @@ impl Learner {
     /// Reports that `acceptedEpoch` is durable.
     pub(crate) fn accepted_epoch_saved(&mut self, out: &mut Effects) {
         if self.stage == Stage::SavingAccepted {
-            self.own.accepted_epoch = self.epoch;
+            (self.own.accepted_epoch, self.bound_to) = (self.epoch, self.epoch);
             self.acknowledge_epoch(Some(self.own.current_epoch), out);
         }
     }
 
     fn acknowledge_epoch(&mut self, current_epoch: Option<Epoch>, out: &mut Effects) {
         self.stage = Stage::Promised;
-        let last_zxid = if self.wants_snapshot { NO_HISTORY } else { self.last };
+        let (last_zxid, current_epoch) = match self.probe.take() {
+            Some(claimed) => (claimed, None),
+            None if self.wants_snapshot => (NO_HISTORY, current_epoch),
+            None => (self.last, current_epoch),
+        };
         out.push(
             LearnerEffect::Send(LearnerMessage::AckEpoch {
                 last_zxid,

@@ -39,5 +39,5 @@ pub use members::Members;
 pub use observer_master::ObserverMaster;
 #[cfg(feature = "faults")]
 pub use peer::Faults;
-pub use peer::{Effect, IdentityEffect, IdentityRule, Peer, PeerConfig};
+pub use peer::{Effect, IdentityEffect, IdentityRule, Peer, PeerConfig, Remains, RepairRule};
 pub use remedy::Remedy;

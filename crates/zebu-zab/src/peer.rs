@@ -7,6 +7,8 @@ mod belonging;
 mod configuration;
 mod electing;
 mod handover;
+mod learning;
+mod repair;
 mod waiting;
 
 use alloc::sync::Arc;
@@ -19,6 +21,8 @@ use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use self::belonging::Belonging;
 pub use self::belonging::{IdentityEffect, IdentityRule};
+use self::repair::Repair;
+pub use self::repair::{Remains, RepairRule};
 use self::waiting::Wait;
 use crate::catch_up::{LogRead, SyncLimits};
 use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
@@ -110,6 +114,7 @@ pub struct Peer {
     /// See [`Peer::heirs`].
     heirs: Vec<Sid>,
     is_untrusted: bool,
+    repair: Repair,
     reads_log: bool,
     /// The interval between pings to learners.
     ping_ms: u64,
@@ -122,6 +127,8 @@ pub struct Peer {
     may_lead_alone: bool,
     /// Whether this server lets another candidate win the election if both have the same transaction history.
     yields: bool,
+    /// See [`Peer::doubt_tree`].
+    doubts_tree: bool,
     /// Reusable output buffers for the leader and learner roles. They avoid an allocation for each message.
     leader_outputs: Vec<RoleOutput<LeaderEffect>>,
     learner_outputs: Vec<RoleOutput<LearnerEffect>>,
@@ -185,6 +192,7 @@ impl Peer {
             current_epoch: own.current_epoch,
             is_observer: config.is_observer,
             yields: false,
+            doubts_tree: false,
         };
         Self {
             election: Election::new(config.sid, config.members.clone(), config.election, standing)
@@ -203,6 +211,8 @@ impl Peer {
             epoch_wait_ms_max: None,
             may_lead_alone: false,
             yields: false,
+            doubts_tree: false,
+            repair: Repair::default(),
             leader_outputs: Vec::new(),
             learner_outputs: Vec::new(),
             #[cfg(feature = "faults")]
@@ -411,6 +421,7 @@ impl Peer {
         // epoch is not always the last step: transactions from the new epoch are logged afterwards.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
             self.is_untrusted = false;
+            self.repair.end();
         }
     }
 
@@ -442,6 +453,7 @@ impl Peer {
 
     /// Reports that the leader's snapshot has replaced this server's data on disk.
     pub fn snapshot_installed(&mut self, out: &mut Effects) {
+        self.repair.tree_replaced();
         self.learn(out, Learner::snapshot_installed);
     }
 
@@ -624,134 +636,6 @@ impl Peer {
     /// do not count.
     pub fn sync(&mut self, id: SyncId, out: &mut Effects) {
         self.lead(out, |leader, effects| leader.sync(id, effects));
-    }
-
-    // The learner role.
-
-    fn learn(&mut self, out: &mut Effects, act: impl FnOnce(&mut Learner, &mut Vec<RoleOutput<LearnerEffect>>)) {
-        let Role::Learning(learner, _) = &mut self.role else {
-            return;
-        };
-        let mut outputs = core::mem::take(&mut self.learner_outputs);
-        let leader = learner.leader();
-        act(learner, &mut outputs);
-        let is_installing = learner.is_installing();
-        #[cfg(feature = "faults")]
-        let is_installing = is_installing && !self.faults.forgets_changes;
-        for output in outputs.drain(..) {
-            match output {
-                RoleOutput::Ended(why) => {
-                    self.election.role_failed();
-                    return self.settle(why, out);
-                }
-                // Ignore an older configuration from the leader until the snapshot is installed. Until then, a crash
-                // could leave a newer configuration in this server's log, so the server must not forget that one yet.
-                // The learner emits `ConfigProposed` again after the installation.
-                RoleOutput::ConfigProposed(config)
-                    if is_installing && config.version < self.config.members.last_seen().version => {}
-                RoleOutput::ConfigProposed(config) => self.config_proposed(config, out),
-                RoleOutput::ConfigCommitted { config, leader: named } => {
-                    let before = self.config.members.committed().clone();
-                    let is_other_role = self.config_committed(config, out);
-                    let after = self.config.members.committed();
-                    if Arc::ptr_eq(&before, after) || before.has_same_servers(after) {
-                        continue;
-                    }
-                    let is_other_leader =
-                        named.map_or_else(|| !may_stay(leader, &before, after), |named| named != leader);
-                    if is_other_role || is_other_leader {
-                        self.named = named.filter(|_| is_other_leader);
-                        return self.settle(
-                            "the role or the leader of this server changes with the new configuration",
-                            out,
-                        );
-                    }
-                }
-                RoleOutput::Effect(mut effect) => {
-                    self.complete_learn(&mut effect, out);
-                    if let LearnerEffect::Serve(epoch) = effect {
-                        self.election.epoch_established(epoch);
-                        if let Role::Learning(learner, observers) = &mut self.role {
-                            observers.begin(epoch, learner.history());
-                        }
-                    }
-                    out.push(Effect::Learn(effect));
-                }
-            }
-        }
-        outputs.shrink_to(OUTPUTS_KEPT_MAX);
-        self.learner_outputs = outputs;
-        self.note_commits(out);
-    }
-
-    /// Calls `act` with the [`ObserverMaster`] and this follower's current state.
-    fn serve_observers(
-        &mut self,
-        out: &mut Effects,
-        act: impl FnOnce(&mut ObserverMaster, FollowerState<'_>, &mut Vec<LeaderEffect>),
-    ) {
-        let Role::Learning(learner, observers) = &mut self.role else {
-            return;
-        };
-        let follower = FollowerState {
-            history: learner.history(),
-            durable: self.reads_log.then(|| learner.durable()),
-            config: self.config.members.committed(),
-            sync_limits: self.sync_limits,
-        };
-        let mut effects = Vec::new();
-        act(observers, follower, &mut effects);
-        learner.keep_after(observers.needed_after());
-        for mut effect in effects {
-            self.complete_lead(&mut effect, out);
-            out.push(Effect::Lead(effect));
-        }
-    }
-
-    /// Reports that the connection to the leader is open.
-    pub fn leader_connected(&mut self, now: Millis, out: &mut Effects) {
-        self.wait = Some(Wait::new(now));
-        let config = self.config.members.committed().version;
-        self.learn(out, |learner, effects| learner.connected(config, now, effects));
-    }
-
-    /// Handles a message from the leader. For `NEWLEADER` and for reconfiguration transactions, pass the configuration
-    /// contained in the message as `config`.
-    pub fn receive_from_leader(
-        &mut self,
-        message: LeaderMessage<Bytes>,
-        config: Option<Arc<QuorumConfig>>,
-        now: Millis,
-        out: &mut Effects,
-    ) {
-        if !self.admits_leader(&message, now, out) {
-            return;
-        }
-        // A learner that hears its leader has no timeouts, so the pings are its clock.
-        if matches!(message, LeaderMessage::Ping { .. }) {
-            self.watch_identity(now, out);
-        }
-        let activated = match message {
-            LeaderMessage::CommitAndActivate { zxid, leader } => Some((zxid, leader)),
-            _ => None,
-        };
-        // If dynamic reconfiguration is disabled, ignore the leader's configuration and use this server's own
-        // (ZOOKEEPER-3829).
-        let config = config.filter(|_| self.config.members.is_dynamic());
-        self.learn(out, |learner, effects| learner.receive(message, config, now, effects));
-        self.serve_observers(out, |observers, follower, effects| {
-            observers.relay(follower, activated, now, effects)
-        });
-    }
-
-    /// Reports that the connection to the leader could not be opened, or was closed.
-    pub fn leader_lost(&mut self, out: &mut Effects) {
-        if let Role::Learning(learner, _) = &self.role
-            && learner.is_introduced()
-        {
-            self.election.refused_by(learner.leader());
-        }
-        self.learn(out, Learner::lost);
     }
 
     /// Returns whether these servers could elect a leader.

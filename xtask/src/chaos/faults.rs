@@ -58,10 +58,12 @@ pub enum Fault {
     FillDisk,
     /// Run `zebu move-leader`
     MoveLeader,
+    /// Kill a zebu server, damage its snapshots, and restart it; the last servers are spared
+    Damage,
 }
 
 /// The faults to choose from. Repeated entries make a fault more likely.
-const CHOICE: [Fault; 22] = [
+const CHOICE: [Fault; 23] = [
     Fault::Kill,
     Fault::Kill,
     Fault::Kill,
@@ -84,6 +86,7 @@ const CHOICE: [Fault; 22] = [
     Fault::FillDisk,
     Fault::MoveLeader,
     Fault::MoveLeader,
+    Fault::Damage,
 ];
 
 /// Returns the command `zebu move-leader`, with the login of the suites' superuser.
@@ -107,6 +110,8 @@ pub(super) struct Faults {
     timeline: File,
     /// Servers whose disk has been filled since the ensemble was last healthy. These servers are allowed to exit.
     full: BTreeSet<usize>,
+    /// Whether a server has been damaged since the ensemble was last healthy.
+    has_damage: bool,
     /// Time at which the last fault ended.
     healed: Instant,
     /// Factor by which to shorten the pauses between faults.
@@ -148,6 +153,7 @@ impl Faults {
         let choice: Vec<Fault> = CHOICE
             .into_iter()
             .filter(|fault| !options.without.contains(fault) && (has_zebu || *fault != Fault::MoveLeader))
+            .filter(|fault| *fault != Fault::Damage || ensemble.members().len() > 2)
             .collect();
         ensure!(!choice.is_empty(), "no fault is left");
         let file = folder.join("timeline.log");
@@ -161,6 +167,7 @@ impl Faults {
             zebu,
             timeline: File::create(&file).with_context(|| format!("cannot make {}", file.display()))?,
             full: BTreeSet::new(),
+            has_damage: false,
             healed: start,
             haste: options.haste,
             choice,
@@ -251,10 +258,10 @@ impl Faults {
         usize::try_from(self.random.below(bound as u64)).unwrap_or(0)
     }
 
-    /// Chooses the server whose disk to fill: the first zebu server from index `target` on, or `target` if there is
+    /// Chooses the server whose disk to fill or to damage: the first zebu server from index `target` on, or `target` if there is
     /// none. A full disk can break a Java server permanently: after a partial write, it appends the same data again,
     /// which corrupts its transaction log ("Unreasonable length").
-    fn with_full_disk(&self, target: usize) -> usize {
+    fn with_bad_disk(&self, target: usize) -> usize {
         let members = self.ensemble.members();
         let mut turn = (0..members.len()).map(|step| (target + step) % members.len());
         turn.find(|index| members[*index].program() == Product::Zebu)
@@ -262,12 +269,19 @@ impl Faults {
     }
 
     fn begin(&mut self, fault: Fault, target: usize) -> Result<()> {
-        self.count_one(fault);
         let count = self.count();
+        // The spared servers would show a false alarm.
         let target = match fault {
-            Fault::FillDisk => self.with_full_disk(target),
+            Fault::FillDisk => self.with_bad_disk(target),
+            Fault::Damage => self.with_bad_disk(target % count.div_ceil(2)),
             _ => target,
         };
+        let is_zebu = self.ensemble.members()[target].program() == Product::Zebu;
+        let fault = match fault {
+            Fault::Damage if !is_zebu || std::mem::replace(&mut self.has_damage, true) => Fault::Restart,
+            fault => fault,
+        };
+        self.count_one(fault);
         let others = (0..count).filter(|other| *other != target);
         let mut cuts = self.network.cuts().clone();
         let event = format!("{fault:?} {}", self.ensemble.members()[target].name());
@@ -279,6 +293,12 @@ impl Faults {
             Fault::Restart => {
                 self.log(&event);
                 self.ensemble.member(target).kill()?;
+                self.ensemble.member(target).start()?;
+            }
+            Fault::Damage => {
+                self.log(&event);
+                self.ensemble.member(target).kill()?;
+                self.ensemble.member(target).damage_snapshots()?;
                 self.ensemble.member(target).start()?;
             }
             Fault::Roll => {
@@ -423,6 +443,7 @@ impl Faults {
         }
         // All servers have recovered. From now on, an exit is unexpected even if the server's disk was full earlier.
         self.full.clear();
+        self.has_damage = false;
         self.figures.recoveries.push(begin.elapsed());
         self.log(&format!(
             "all serve after {:?}: {:?}",

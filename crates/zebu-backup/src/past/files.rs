@@ -123,6 +123,14 @@ impl Files {
             let path = match &error {
                 StoreError::Log(damage) => match damage.problem {
                     LogProblem::Gap(next) => {
+                        // Only the file's header shows this gap. It may just name a snapshot from the start of an epoch.
+                        let is_hidden = |after: &Zxid| {
+                            let is_between = |file: &SnapshotFile| *after < file.zxid && file.zxid < next;
+                            zebu_zab::follows(*after, next) && !self.snapshots.iter().any(is_between)
+                        };
+                        if let Some(after) = last.filter(is_hidden) {
+                            visit(Scanned::Break(Warning::Gap { after, before: next }))?;
+                        }
                         resume_at = next;
                         continue;
                     }

@@ -263,6 +263,11 @@ fn moment_in_a_gap_is_refused_and_history_continues_after_it() {
 fn missing_end_of_an_epoch_is_noticed() {
     let data = five_steps();
     data.snapshot(0, 0).log(1, 2).log(EPOCH + 1, EPOCH + 1);
+    data.check(Moment::Latest, "The log can be read up to --zxid 0x2");
+    assert_eq!(history(data.dir.path(), "/"), "Created/a Created/b gap Created/d");
+    // A Java server notes nothing in the header.
+    let log = fs::File::options().write(true).open(data.file("log.100000001"));
+    log.unwrap().write_all_at(&[0; 8], 8).unwrap();
     data.check(Moment::Latest, "] Digest");
     data.check(time(45), "] Digest");
     data.snapshot(4, 4).check(Moment::Latest, "[b c d]");

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use zebu_sasl::{JaasFile, Section};
 use zebu_server::Config;
-use zebu_store::{LogFile, RealDisk, SnapshotFile, Store, StoreError, StoreOptions};
+use zebu_store::{LogFile, RealDisk, RepairRequest, SnapshotFile, Store, StoreError, StoreOptions};
 use zebu_tls::Password;
 
 use super::finding::Findings;
@@ -25,7 +25,7 @@ const NAMES_MAX: usize = 5;
 const SNAPSHOTS_MAX: usize = 20;
 
 /// Files other than logs and snapshots that zebu or Java ZooKeeper creates in `version-2`.
-const KNOWN: [&str; 11] = [
+const KNOWN: [&str; 13] = [
     "acceptedEpoch",
     "currentEpoch",
     "acceptedEpoch.tmp",
@@ -36,8 +36,17 @@ const KNOWN: [&str; 11] = [
     "zebu.expected-log",
     "zebu.refilling",
     "zebu.ensemble",
+    "zebu.damaged",
+    "zebu.accept-loss",
     ".lock",
 ];
+
+/// How the names of files and folders begin that a server has put aside.
+const OUT_OF_USE: [&str; 3] = ["replaced-", "set-aside-", "damaged-"];
+
+/// What helps if data is missing from the files.
+const REPAIR: &str = "a member is repaired by the others if they are a quorum; any other server does not start until the \
+                      file is back, or zebu repair --accept-loss was run";
 
 /// Examines the data directories and any password files named in the configuration.
 pub(super) fn examine(config: &Config, findings: &mut Findings) {
@@ -82,8 +91,7 @@ fn beginning(config: &Config, findings: &mut Findings) {
         findings.problem(
             AREA,
             format!("{}: there are log files, but no snapshot", inner.display()),
-            "the beginning of the data is missing, and the server does not start; restore a snapshot, or let the \
-             server copy the data of its leader",
+            REPAIR,
         );
     }
     let snapshots = contents.snapshots.iter().filter(|name| !name.ends_with("tmp"));
@@ -100,7 +108,7 @@ fn beginning(config: &Config, findings: &mut Findings) {
     }
 }
 
-/// Reports what zebu's marker files reveal: a missing log file, or an incomplete copy of a leader's data.
+/// Reports what zebu's marker files reveal: a missing log file, damage, or an incomplete copy of a leader's data.
 fn markers(config: &Config, findings: &mut Findings) {
     let options = StoreOptions {
         log_dir: config.data_log_dir.clone(),
@@ -110,7 +118,22 @@ fn markers(config: &Config, findings: &mut Findings) {
     // Look twice, because a running server may just be creating a log file.
     let check = || Store::check_newest_log(Arc::new(RealDisk), options.clone());
     if let Err(missing @ StoreError::MissingLog { .. }) = check().or_else(|_| check()) {
-        findings.problem(AREA, missing.to_string(), "");
+        findings.problem(AREA, missing.to_string(), REPAIR);
+    }
+    if let Ok(Some(damage)) = zebu_store::noted_damage(&RealDisk, &config.data_dir) {
+        findings.problem(
+            AREA,
+            format!("{}: the server waits for a repair: {damage}", inner.display()),
+            "start a quorum of the other servers; if too few of them are undamaged, see damage.md",
+        );
+    }
+    let request = RepairRequest::AcceptLoss.path(&config.data_dir);
+    if request.exists() {
+        findings.warning(
+            AREA,
+            format!("{}: the next start continues without damaged data", request.display()),
+            "restart the server, or remove the file to take that back",
+        );
     }
     match zebu_store::is_partly_refilled(&RealDisk, &options) {
         Ok(false) => {}
@@ -122,11 +145,7 @@ fn markers(config: &Config, findings: &mut Findings) {
             ),
             "this server does not vote until a leader has sent it everything; keep a quorum of the others running",
         ),
-        Err(error) => findings.warning(
-            AREA,
-            error.to_string(),
-            "a server that cannot read this file does not start",
-        ),
+        Err(error) => findings.warning(AREA, error.to_string(), REPAIR),
     }
 }
 
@@ -260,7 +279,7 @@ impl Contents {
             &mut self.cuts
         } else if name.starts_with("zebu-tmp.") || name.ends_with(".zebu-tmp") {
             &mut self.temporary
-        } else if KNOWN.contains(&name.as_str()) || name.starts_with("replaced-") || name.starts_with("set-aside-") {
+        } else if KNOWN.contains(&name.as_str()) || OUT_OF_USE.iter().any(|prefix| name.starts_with(prefix)) {
             return;
         } else {
             &mut self.unknown

@@ -79,7 +79,9 @@ impl Members<'_> {
         }
         let target = ask.settle(&mut seen);
         let list = self.list(&seen);
-        report(verdict::judge_selection(&list, &seen, target), &seen, findings);
+        let mut verdict = verdict::judge_selection(&list, &seen, target);
+        verdict.problems.extend(ask.reasons_for_not_serving(&seen));
+        report(verdict, &seen, findings);
         seen.iter_mut().for_each(|one| add_settings(ask, one));
         drift(&seen, findings);
         self.outdated(&seen, findings);

@@ -135,7 +135,7 @@ impl Ask {
     }
 
     /// Returns what the servers that do not serve say about the cause. Most say nothing.
-    fn reasons_for_not_serving(&self, seen: &[Seen]) -> Vec<String> {
+    pub(crate) fn reasons_for_not_serving(&self, seen: &[Seen]) -> Vec<String> {
         let idle = seen
             .iter()
             .filter(|one| matches!(one.served, Err(words::Refusal::NotServing)));

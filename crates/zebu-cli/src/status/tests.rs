@@ -307,9 +307,17 @@ fn trees_that_differ_since_the_last_digest_in_hash_are_found() {
         }
         seen
     };
-    let follower = "the trees of zk2:2181 and zk1:2181 differ after 0x2000000c8: stop the second";
+    let follower = "the trees of zk2:2181 and zk1:2181 differ after 0x2000000c8: ";
+    let (proven, unproven) = (
+        format!("{follower}a quorum contradicts zk1:2181"),
+        format!("{follower}no quorum"),
+    );
     check(&with_digests([1, 1, 1]), &[]);
-    check(&with_digests([2, 1, 1]), &[follower]);
+    check(&with_digests([2, 1, 1]), &[&proven]);
+    check(
+        &with_digests([2, 1, 3]),
+        &[&unproven, "zk3:2181 differ after 0x2000000c8: no quorum"],
+    );
     check(
         &with_digests([1, 2, 1]),
         &["the tree of zk2:2181 differs after 0x2000000c8 from those of all others"],

@@ -1,29 +1,30 @@
 //! Finds servers whose tree differs from that of the others.
 
 use zebu_client::words::{Mode, Zxid};
+use zebu_proto::quorum::QuorumConfig;
 
 use super::ask::Seen;
 use super::verdict::{self, Verdict};
 
 /// Compares each server's tree with the leader's, and reports the differences that the servers have counted themselves.
-pub(super) fn judge(seen: &[Seen], verdict: &mut Verdict) {
+pub(super) fn judge(list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
     let mut members = seen.iter().filter(|one| is_member(one));
     if let Some(base) = verdict::leader(seen).map(|(one, _)| one).or_else(|| members.next()) {
-        compare_with(base, seen, verdict);
+        compare_with(base, list, seen, verdict);
     }
     for one in seen {
         match mismatches(one) {
             // The server has said this itself, with better advice.
             Some(1..) if verdict::reports(one, "the tree differs") => {}
+            // Its next comparison was equal, for example after a repair.
+            Some(count @ 1..) if is_member(one) && current_digest(one).is_some() => verdict.notes.push(format!(
+                "{} has counted {count} digest mismatches since its start, and reports no difference now",
+                one.server
+            )),
             Some(count @ 1..) if is_zebu(one) => verdict.problems.push(format!(
                 "the tree of {} does not have the digests that its transactions predict ({count} mismatches): its log says \
-                 since when; {}",
-                one.server,
-                if is_member(one) {
-                    "stop it, move its version-2 folders away, and start it again: it then copies the tree of the leader"
-                } else {
-                    "compare the data with a backup"
-                }
+                 since when; compare the data with a backup",
+                one.server
             )),
             Some(count @ 1..) => verdict.notes.push(format!(
                 "{} has counted {count} digest mismatches since its start; Java servers count some while they load data or \
@@ -35,7 +36,7 @@ pub(super) fn judge(seen: &[Seen], verdict: &mut Verdict) {
     }
 }
 
-fn compare_with(base: &Seen, seen: &[Seen], verdict: &mut Verdict) {
+fn compare_with(base: &Seen, list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
     let others = || seen.iter().filter(|one| is_member(one) && one.server != base.server);
     let mut differing = Vec::new();
     for one in others() {
@@ -51,27 +52,52 @@ fn compare_with(base: &Seen, seen: &[Seen], verdict: &mut Verdict) {
         }
     }
     let agree = |one, other| by_any_means(one, other).is_some_and(|(_, is_equal)| is_equal);
-    // Emptying the followers would destroy the good copies if it is the leader that is wrong.
     if let [(first, zxid), rest @ ..] = &differing[..]
         && !rest.is_empty()
         && differing.len() == others().count()
         && rest.iter().all(|(other, _)| agree(*first, *other))
     {
         return verdict.problems.push(format!(
-            "the tree of {} differs after {zxid} from those of all others, which agree{}: stop it, wait until another server \
-             leads, move its version-2 folders away, and start it again",
+            "the tree of {} differs after {zxid} from those of all others, which agree{}: {}",
             base.server,
-            doubt(base, first)
+            doubt(base, first),
+            remedy(base, first, list, seen)
         ));
     }
     for (one, zxid) in differing {
         verdict.problems.push(format!(
-            "the trees of {} and {} differ after {zxid}{}: stop the second, move its version-2 folder away, and start it \
-             again: it then copies the tree of the leader",
+            "the trees of {} and {} differ after {zxid}{}: {}",
             base.server,
             one.server,
-            doubt(base, one)
+            doubt(base, one),
+            remedy(one, base, list, seen)
         ));
+    }
+}
+
+/// Says what to do about `wrong`, whose tree differs from that of `witness`. Less than a quorum of zebu members proves
+/// nothing: the advice could destroy the good copy.
+fn remedy(wrong: &Seen, witness: &Seen, list: &QuorumConfig, seen: &[Seen]) -> String {
+    let testifies = |one: &Seen| {
+        let is_equal = |other| compared(one, other).map(|(_, is_equal)| is_equal);
+        is_zebu(one) && is_member(one) && is_equal(witness) == Some(true) && is_equal(wrong) != Some(true)
+    };
+    let witnesses = (0..seen.len()).filter(|index| testifies(&seen[*index]));
+    let sids = witnesses
+        .filter_map(|index| verdict::member_of(list, seen, index))
+        .collect();
+    let server = &wrong.server;
+    match (!list.members.is_empty() && list.contains_quorum(&sids), is_zebu(wrong)) {
+        (false, _) => {
+            "no quorum of zebu members shows which is right, so replace no data before you have compared it".to_owned()
+        }
+        (true, true) => format!(
+            "a quorum contradicts {server}; if it does not repair itself, run zebu repair with its dataDir and restart it"
+        ),
+        (true, false) => format!(
+            "a quorum contradicts {server}; stop it, wait until another server leads, move its version-2 folders away, and \
+             start it with zookeeper.db.autocreate=false"
+        ),
     }
 }
 

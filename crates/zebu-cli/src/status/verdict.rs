@@ -149,7 +149,7 @@ fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: 
             verdict.synchronization(list, seen, leader, target.unwrap_or(served.zxid));
         }
     }
-    trees::judge(seen, &mut verdict);
+    trees::judge(list, seen, &mut verdict);
     verdict.conditions(seen);
     verdict.words(seen);
     verdict

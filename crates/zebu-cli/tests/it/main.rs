@@ -13,6 +13,7 @@ mod log;
 mod manual;
 mod operators;
 mod past;
+mod repair;
 mod scripting;
 mod scripts;
 mod serving;

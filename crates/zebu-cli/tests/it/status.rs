@@ -13,9 +13,9 @@ use tempfile::TempDir;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A three-server ensemble. Dropping this value kills the servers.
-struct Ensemble {
+pub(crate) struct Ensemble {
     dir: TempDir,
-    clients: Vec<SocketAddr>,
+    pub(crate) clients: Vec<SocketAddr>,
     servers: Vec<Option<Child>>,
 }
 
@@ -30,7 +30,7 @@ impl Drop for Ensemble {
 impl Ensemble {
     /// Starts the servers. The `client` callback takes a server's client address, and returns the text to put at the
     /// end of that server's `server.N` configuration line.
-    fn start(client: impl Fn(SocketAddr) -> String, more: &str) -> Self {
+    pub(crate) fn start(client: impl Fn(SocketAddr) -> String, more: &str) -> Self {
         // Bind all ports at once so that they are distinct, then release them before the servers start.
         let held: Vec<TcpListener> = (0..9)
             .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
@@ -67,18 +67,18 @@ impl Ensemble {
         ensemble
     }
 
-    fn folder(&self, number: usize) -> PathBuf {
+    pub(crate) fn folder(&self, number: usize) -> PathBuf {
         self.dir.path().join((number + 1).to_string())
     }
 
-    fn run(&mut self, number: usize) {
+    pub(crate) fn run(&mut self, number: usize) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
         command.arg("serve").arg(self.folder(number).join("zoo.cfg"));
         let log = fs::File::create(self.folder(number).join("log")).unwrap();
         self.servers[number] = Some(command.stderr(log).spawn().unwrap());
     }
 
-    fn kill(&mut self, number: usize) {
+    pub(crate) fn kill(&mut self, number: usize) {
         if let Some(mut server) = self.servers[number].take() {
             let _ = server.kill();
             let _ = server.wait();
@@ -86,7 +86,7 @@ impl Ensemble {
     }
 
     /// Reruns `zebu status` until `wanted` accepts its JSON output.
-    fn until(&self, servers: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+    pub(crate) fn until(&self, servers: &str, wanted: impl Fn(&Value) -> bool) -> Value {
         let deadline = Instant::now() + PATIENCE;
         loop {
             let output = status(&["--json", servers]);
@@ -103,7 +103,7 @@ impl Ensemble {
         }
     }
 
-    fn all(&self) -> String {
+    pub(crate) fn all(&self) -> String {
         let names: Vec<String> = self.clients.iter().map(ToString::to_string).collect();
         names.join(",")
     }
@@ -122,7 +122,7 @@ fn shell(address: SocketAddr, words: &[&str]) {
     assert!(output.status.success(), "{output:?}");
 }
 
-fn problems(document: &Value) -> Vec<&str> {
+pub(crate) fn problems(document: &Value) -> Vec<&str> {
     document["problems"]
         .as_array()
         .unwrap()

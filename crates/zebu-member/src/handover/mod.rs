@@ -197,7 +197,7 @@ impl<O: Outside> Member<O> {
         let winner = able().max();
         let nameable = able().filter(|sid| self.may_name(*sid, takes_part));
         let best = nameable
-            .max_by_key(|sid| !self.handover.drains.may_drain(*sid))
+            .max_by_key(|sid| (!self.trees.is_suspect(*sid), !self.handover.drains.may_drain(*sid)))
             .or(winner);
         let sid = wanted.or(best).ok_or(MoveRefusal::NoSuccessor)?;
         let to = match sid {
@@ -300,6 +300,7 @@ impl<O: Outside> Member<O> {
         let heirs = self.peer.heirs().iter().copied();
         let successor = heirs
             .filter(|sid| to != Successor::Elected && self.may_succeed(*sid) && self.may_name(*sid, has_paused))
+            .filter(|sid| to == Successor::Preferred(*sid) || !self.trees.is_suspect(*sid))
             .max_by_key(|sid| (to == Successor::Preferred(*sid), !handover.drains.may_drain(*sid), *sid));
         if let Some(sid) = successor {
             handover.announce(out, Zxid(NAMES.start + sid.0));

@@ -229,6 +229,7 @@ mod tests {
                     complete_before: Epoch(4),
                     nearest,
                     checksum,
+                    digest: checksum.map(u64::from),
                 }),
             };
             let bytes = message.to_vec();

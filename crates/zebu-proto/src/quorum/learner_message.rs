@@ -25,6 +25,20 @@ impl SessionTouch {
     const BYTES: usize = 12;
 }
 
+/// The zxid of the pings that carry a [`TreeReport`].
+const TREE_REPORT: Zxid = Zxid(i64::MIN + (1 << 57));
+
+/// What a learner says about its tree.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TreeReport {
+    /// The last transaction in the tree.
+    pub zxid: Zxid,
+    /// The tree's digest; 0 if there is none to compare.
+    pub digest: u64,
+    /// Whether the digest differs from those in the transactions.
+    pub is_doubted: bool,
+}
+
 /// A message from a follower or observer. Requests remain serialized, as bytes of type `B`.
 ///
 /// Each variant's description starts with Java ZooKeeper's name for the packet type.
@@ -68,6 +82,8 @@ pub enum LearnerMessage<B> {
         /// The sessions that have been active since the last ping.
         sessions: Vec<SessionTouch>,
     },
+    /// PING with data that only zebu sends. It goes only to a leader that has asked for it.
+    Tree(TreeReport),
     /// REVALIDATE: asks whether a reconnected client's session still exists.
     Revalidate {
         /// The session.
@@ -134,6 +150,14 @@ impl<B> LearnerMessage<B> {
                 current_epoch: current_epoch(packet.data_reader("data of ACKEPOCH")?)?,
             },
             Some(PacketType::Ack) => Self::Ack { zxid: packet.zxid },
+            Some(PacketType::Ping) if packet.zxid == TREE_REPORT => {
+                let mut reader = packet.data_reader("data of PING")?;
+                Self::Tree(TreeReport {
+                    zxid: Zxid(reader.long("zxid of the tree")?),
+                    digest: reader.long("digest of the tree")?.cast_unsigned(),
+                    is_doubted: reader.bool("doubt about the tree")?,
+                })
+            }
             Some(PacketType::Ping) => Self::Ping {
                 zxid: packet.zxid,
                 sessions: sessions(packet.data_reader("data of PING")?)?,
@@ -183,7 +207,7 @@ impl<B> LearnerMessage<B> {
             Self::ObserverInfo { .. } => PacketType::ObserverInfo,
             Self::AckEpoch { .. } => PacketType::AckEpoch,
             Self::Ack { .. } => PacketType::Ack,
-            Self::Ping { .. } => PacketType::Ping,
+            Self::Ping { .. } | Self::Tree(_) => PacketType::Ping,
             Self::Revalidate { .. } => PacketType::Revalidate,
             Self::Request { .. } => PacketType::Request,
         }
@@ -216,6 +240,11 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
                     out.int(touch.timeout_ms);
                 }
                 encode_authinfo(out, None);
+            }
+            Self::Tree(report) => {
+                let (zxid, digest) = (report.zxid.0.to_be_bytes(), report.digest.to_be_bytes());
+                let pieces: [&[u8]; 3] = [&zxid, &digest, &[u8::from(report.is_doubted)]];
+                encode_packet(out, kind, TREE_REPORT, Some(&pieces));
             }
             Self::Revalidate { session, timeout_ms } => {
                 let pieces: [&[u8]; 2] = [&session.0.to_be_bytes(), &timeout_ms.to_be_bytes()];
@@ -402,6 +431,11 @@ mod tests {
                 last_zxid: Zxid(zxid),
                 current_epoch,
             }),
+            any::<(i64, u64, bool)>().prop_map(|(zxid, digest, is_doubted)| LearnerMessage::Tree(TreeReport {
+                zxid: Zxid(zxid),
+                digest,
+                is_doubted,
+            })),
             any::<i64>().prop_map(|zxid| LearnerMessage::Ack { zxid: Zxid(zxid) }),
             (any::<i64>(), prop::collection::vec(touch, 0..4)).prop_map(|(zxid, sessions)| LearnerMessage::Ping {
                 zxid: Zxid(zxid),

@@ -31,7 +31,7 @@ pub use identity::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityR
 pub use initial_message::{ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, InitialMessageError};
 pub use leader_message::{LeaderMessage, Resumption};
 pub use learner_info::LearnerInfo;
-pub use learner_message::{LearnerMessage, SessionTouch};
+pub use learner_message::{LearnerMessage, SessionTouch, TreeReport};
 pub use notification::{
     ELECTION_FRAME_BYTES_MAX, ElectionMessage, NO_PROPOSAL, Notification, PeerState, Vote, election_frame,
 };

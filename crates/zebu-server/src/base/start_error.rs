@@ -13,7 +13,7 @@ use crate::base::exit::ExitCode;
 #[non_exhaustive]
 pub enum StartError {
     /// The data directory could not be opened, or its files are damaged.
-    #[error("{0}")]
+    #[error("{0}{remedy}", remedy = remedy(.0))]
     Store(#[from] StoreError),
     /// A port that the server needs, such as a client port, cannot be opened.
     #[error("cannot listen on {address}: {source}; if another program uses this port, stop it, or set another port")]
@@ -32,6 +32,20 @@ pub enum StartError {
     /// The system refused to start a thread or to open a socket.
     #[error("cannot start: {0}")]
     Io(#[from] std::io::Error),
+}
+
+/// Returns what to do about damage that no other server can repair. The messages of other errors have their own remedy.
+pub(crate) fn remedy(error: &StoreError) -> String {
+    const ACCEPT: &str = "run zebu repair --accept-loss with the dataDir and start again: the server then continues with \
+                          what it can read, and keeps the old files";
+    match error {
+        StoreError::LogWithoutSnapshot { .. } => String::new(),
+        StoreError::MissingLog { path, note } if path.parent() != note.parent() => {
+            format!(". Check that the disk of dataLogDir is mounted. Only if the file is lost for good, {ACCEPT}")
+        }
+        _ if error.damaged_file().is_some() => format!(". If there is no undamaged copy to put back, {ACCEPT}"),
+        _ => String::new(),
+    }
 }
 
 impl StartError {

@@ -7,8 +7,8 @@ use zebu_node::HoldReport;
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
 
-use super::set_aside;
 use super::unserved::{self, OutageReport, Unserved};
+use super::{repair, set_aside};
 use crate::ops::report::ids;
 use crate::state::shared::{ServerRole, Shared};
 
@@ -63,6 +63,7 @@ impl Journal {
                 log_service(shared, *epoch);
             }
             Event::Refused(mismatch) => set_aside::report(shared, &set_aside::describe(*mismatch)),
+            Event::Tree(finding) => repair::log_finding(*finding),
             Event::RoleOver { why } => log_end_of_role(shared, why),
             Event::Proposed(proposals) => {
                 stats.proposals.add(proposals.len() as u64);
@@ -149,6 +150,9 @@ impl Journal {
             let own = peer.own().current_epoch;
             let why = format!("they have a leader of an earlier epoch ({epoch}) than this server's data ({own})");
             return set_aside::report(shared, &why);
+        }
+        if peer.as_learner().is_none() && repair::report_wait(shared) {
+            return;
         }
         let why = if peer.as_leader().is_some() {
             "elected, but no quorum is in sync with this server yet"

@@ -19,6 +19,7 @@ mod membership;
 mod oracle;
 mod outside;
 mod quorum_port;
+mod repair;
 mod set_aside;
 #[cfg(test)]
 mod stalled_tests;

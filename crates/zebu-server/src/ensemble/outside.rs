@@ -20,7 +20,7 @@ use zebu_proto::quorum::{
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::{EpochFile, Replaced, Sections, SnapshotWriter, Store, StoreError};
 use zebu_tree::Tree;
-use zebu_zab::{LearnerId, LogRead, Members, RecentHistory};
+use zebu_zab::{LearnerId, LogRead, Members, RecentHistory, Remains};
 
 use super::disk_probe;
 use super::election_port::ElectionPort;
@@ -30,8 +30,10 @@ use super::learners::{Learners, SyncKind};
 use super::log_feed;
 use super::membership::{self, ClientPort};
 use super::quorum_port::QuorumPort;
+use super::repair;
 use crate::base::activity::{self, Activity};
 use crate::base::exit::{ExitCode, Fatal};
+use crate::base::start_error::remedy;
 use crate::node::host::ServerHost;
 use crate::state::events::NodeEvent;
 use crate::state::leftovers;
@@ -100,7 +102,7 @@ impl ServerOutside {
     fn stopped(&self, error: &StoreError) -> Stopped {
         self.shared().fail(Fatal {
             code: ExitCode::DataDirectory,
-            message: format!("the data directory cannot be used: {error}"),
+            message: format!("the data directory cannot be used: {error}{}", remedy(error)),
         });
         Stopped
     }
@@ -190,7 +192,11 @@ impl Outside for ServerOutside {
 
     fn save_refilling(&mut self, epoch: Option<Epoch>) -> Result<(), Stopped> {
         let saved = self.shared().storage.store.set_refilling(epoch);
-        saved.map_err(|error| self.stopped(&error))
+        saved.map_err(|error| self.stopped(&error))?;
+        if epoch.is_none() {
+            repair::end(self.shared());
+        }
+        Ok(())
     }
 
     fn save_identity(&mut self, record: IdentityRecord) -> Result<(), Stopped> {
@@ -220,26 +226,32 @@ impl Outside for ServerOutside {
     fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped> {
         match self.shared().storage.store.truncate_log_with(last, replaced(old)) {
             Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
+            // The reload that follows finds the damage too, or shows that the log was not cut.
+            Err(error) if error.damaged_file().is_some() => Ok(()),
             Err(error) => Err(self.stopped(&error)),
         }
     }
 
-    fn reload(&mut self) -> Result<RecentHistory, Stopped> {
+    fn reload(&mut self) -> Result<(RecentHistory, Option<Remains>), Stopped> {
         let _loading = activity::during(Activity::LoadData);
         let settings = self.shared().replica.read().tree().settings().clone();
         let recent_count = self.shared().config.ensemble.commit_log_count as usize;
         // Free the old tree first, because two may not fit in memory.
         self.replace_tree(Tree::new(settings.clone()));
-        let (tree, _, recent) = recovery::restore(&self.shared().storage.store, settings, recent_count)
+        let can_be_repaired = recovery::others_are_quorum(&self.shared().ensemble.membership.read().config, self.sid);
+        let loaded = recovery::restore(&self.shared().storage.store, settings, recent_count, can_be_repaired)
             .map_err(|error| self.stopped(&error))?;
-        self.replace_tree(tree);
-        Ok(within(self.shared().memory.shares, recent))
+        self.replace_tree(loaded.tree);
+        let remains = loaded.damage.map(|damage| repair::begin(self.shared(), damage));
+        Ok((within(self.shared().memory.shares, loaded.recent), remains))
     }
 
     fn install_tree(&mut self, (writer, sections): Self::ReceivedTree, old: OldFiles) -> Result<(), Stopped> {
         let installed = writer.install_with(sections, replaced(old));
         installed.map_err(|error| self.stopped(&error))?;
-        if old == OldFiles::Keep {
+        if old == OldFiles::KeepAsDamaged {
+            repair::tree_replaced(self.shared());
+        } else if old == OldFiles::Keep && !self.shared().storage.store.awaits_repair() {
             tracing::warn!(target: LOG_TARGET, "the leader's tree has replaced this server's data, and may not contain all of it; the old files are kept as version-2/replaced-*");
         }
         Ok(())
@@ -443,6 +455,7 @@ const fn replaced(old: OldFiles) -> Replaced {
     match old {
         OldFiles::Delete => Replaced::Deleted,
         OldFiles::Keep => Replaced::Kept,
+        OldFiles::KeepAsDamaged => Replaced::Damaged,
     }
 }
 

@@ -10,6 +10,7 @@ use crate::node::host::ServerHost;
 use crate::state::events::ServerNode;
 use crate::state::leftovers;
 use crate::state::shared::Shared;
+use crate::storage::recovery;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::set_aside";
 
@@ -18,7 +19,11 @@ const LOG_TARGET: &str = "zebu_server::ensemble::set_aside";
 fn label(shared: &Shared) -> String {
     let replica = shared.replica.read();
     let (sid, tree) = (shared.config.server_id.unwrap_or_default(), replica.tree());
-    format!("{sid}-{:x}-{:x}", tree.last_zxid().0, tree.digest())
+    let damage = shared.ensemble.leader_stats.damage.lock();
+    let (last, digest) = damage
+        .as_ref()
+        .map_or((tree.last_zxid(), tree.digest()), |data| (data.last, data.digest));
+    format!("{sid}-{:x}-{digest:x}", last.0)
 }
 
 pub(super) fn describe(mismatch: Mismatch) -> String {
@@ -56,7 +61,15 @@ pub(super) fn if_asked(node: &mut ServerNode, host: &mut ServerHost) -> Result<b
     let store = &shared.storage.store;
     host.snapshots.abandon();
     host.log.replace(None);
+    // A restart must not make this server an empty voter.
+    if recovery::others_are_quorum(
+        &shared.config.ensemble.membership,
+        shared.config.server_id.unwrap_or_default(),
+    ) {
+        store.await_repair("setAsideData has put the data aside", Zxid::ZERO)?;
+    }
     let folder = store.set_aside(asked)?;
+    *shared.ensemble.leader_stats.damage.lock() = None;
     tracing::warn!(target: LOG_TARGET, folder = %folder.display(), "put the data aside (setAsideData); this server does not vote until a leader has sent its data");
     let settings = shared.replica.read().tree().settings().clone();
     leftovers::free(&shared, shared.replica.replace_tree(Tree::new(settings)));

@@ -12,15 +12,16 @@ use zebu_member::{ContactTimes, Member, MemberConfig};
 use zebu_node::Host as _;
 use zebu_node::MemoryShares;
 use zebu_proto::quorum::{ConfigVersion, ConnectionVersion, EnsembleId, IdentityRecord, MemberAddress, Role};
-use zebu_store::{Recovered, Store, StoreError};
-use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, SyncLimits, Times};
+use zebu_recovery::Damage;
+use zebu_store::{Recovered, StoreError};
+use zebu_zab::{ElectionTimes, Members, OwnHistory, Peer, PeerConfig, RecentHistory, Remains, SyncLimits, Times};
 
 use super::driver::EnsembleDriver;
 use super::election_port::{ElectionPort, ElectionPortConfig};
 use super::journal::Journal;
 use super::membership::{ClientPort, election_addresses};
 use super::outside::{Links, ServerOutside};
-use super::{oracle, set_aside};
+use super::{oracle, repair, set_aside};
 use crate::base::activity::{self, Activity};
 use crate::base::random::random_seed;
 use crate::base::start_error::StartError;
@@ -41,6 +42,7 @@ pub(crate) struct OwnData {
     recent: RecentHistory,
     is_trustworthy: bool,
     identity: Option<IdentityRecord>,
+    remains: Option<Remains>,
 }
 
 /// Returns the data this server needs for elections: its latest transactions, collected while loading the log, and the
@@ -48,7 +50,13 @@ pub(crate) struct OwnData {
 ///
 /// # Errors
 /// If the epoch files cannot be read.
-pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHistory) -> Result<OwnData, StoreError> {
+pub(crate) fn own_data(
+    shared: &Shared,
+    recovered: &Recovered,
+    recent: RecentHistory,
+    damage: Option<Damage>,
+) -> Result<OwnData, StoreError> {
+    let store = &shared.storage.store;
     let identity = store.load_identity()?;
     let epochs = store.load_epochs(recovered.last_zxid)?;
     Ok(OwnData {
@@ -60,6 +68,7 @@ pub(crate) fn own_data(store: &Store, recovered: &Recovered, recent: RecentHisto
         recent,
         is_trustworthy: recovered.trustworthy,
         identity,
+        remains: damage.map(|damage| repair::begin(shared, damage)),
     })
 }
 
@@ -83,7 +92,14 @@ pub(crate) fn start(
     if set_aside::if_asked(&mut node, &mut host)? {
         let nothing = Recovered::default();
         let recent = RecentHistory::new(nothing.last_zxid, config.ensemble.commit_log_count as usize);
-        data = own_data(&shared.storage.store, &nothing, recent)?;
+        let remains = shared.storage.store.awaits_repair().then(|| Remains {
+            history: recent.clone(),
+            has_lost_promise: false,
+        });
+        data = OwnData {
+            remains,
+            ..own_data(&shared, &nothing, recent, None)?
+        };
     }
     // Until this server has joined, the versions of its lists belong to the old history, also after another restart. A
     // higher one would replace the list of the others.
@@ -157,6 +173,7 @@ fn peer(config: &Config, members: Members, data: OwnData) -> Peer {
         is_untrusted: !data.is_trustworthy,
     };
     Peer::new(config, data.own, data.recent)
+        .with_remains(data.remains)
         .with_identity(data.identity, EnsembleId(random_seed()))
         .with_log()
         .with_sync_limits(SyncLimits {

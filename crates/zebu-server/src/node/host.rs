@@ -126,7 +126,7 @@ impl ServerHost {
             expected = %format_args!("{:x}", last.expected),
             found = %format_args!("{:x}", last.found),
             divergences,
-            "the tree differs from the leader's at the same transaction; stop this server, move its version-2 folders away, and restart it to resync from the leader"
+            "the tree differs from the leader's at the same transaction; either may be the wrong one, so change no data by hand: zebu members replace a tree that a quorum contradicts, and zebu status compares all servers"
         );
     }
 }

@@ -1,22 +1,48 @@
 //! Loads the tree at startup, and logs any problems with the data files.
 
+use zebu_proto::Sid;
+use zebu_proto::quorum::QuorumConfig;
+use zebu_recovery::{Loaded, Salvage};
 use zebu_store::{Recovered, Store, StoreError};
-use zebu_tree::{Divergence, Settings, Tree};
-use zebu_zab::RecentHistory;
+use zebu_tree::{Divergence, Settings};
 
 const LOG_TARGET: &str = "zebu_server::recovery";
 
-/// Loads the tree with [`zebu_recovery::restore`]. Logs an error if the tree does not match the digests in the
-/// transaction log. Logs a warning if the snapshot may contain changes that are missing from the transaction log.
+/// Returns whether the other voters can have a leader without server `sid`, and so can repair it.
+pub(crate) fn others_are_quorum(list: &QuorumConfig, sid: Sid) -> bool {
+    list.contains_quorum_where(|other| other != sid)
+}
+
+/// Continues with what can be read, if an operator has accepted the loss of damaged data.
 ///
 /// # Errors
-/// If the data files cannot be trusted.
+/// If the disk fails.
+pub(crate) fn accept_loss_if_asked(store: &Store, settings: &Settings) -> Result<(), StoreError> {
+    if let Some(found) = zebu_recovery::accept_loss_if_asked(store, settings)? {
+        tracing::warn!(target: LOG_TARGET, found, "continuing with the history that can be read (zebu repair --accept-loss); the old files are kept as version-2/damaged-*");
+    }
+    Ok(())
+}
+
+/// Loads the tree. If the files are damaged and `can_be_repaired`, the result is empty, and the store waits for a repair.
+/// Logs an error if the tree does not match the digests in the transaction log, and a warning if the snapshot may
+/// contain changes that are missing from the log.
+///
+/// # Errors
+/// If the disk fails, or the files are damaged and cannot be repaired.
 pub(crate) fn restore(
     store: &Store,
     settings: Settings,
     count: usize,
-) -> Result<(Tree, Recovered, RecentHistory), StoreError> {
-    let (tree, recovered, recent) = zebu_recovery::restore(store, settings, count)?;
+    can_be_repaired: bool,
+) -> Result<Loaded, StoreError> {
+    let loaded = match can_be_repaired {
+        true => zebu_recovery::restore_or_await_repair(store, settings, count)?,
+        false => zebu_recovery::restore(store, settings.clone(), count)
+            .inspect_err(|error| log_salvage(error, store, settings))?
+            .into(),
+    };
+    let Loaded { tree, recovered, .. } = &loaded;
     let replayed = tree.replayed();
     if let Some(first) = replayed.first {
         log_divergence(store, first, replayed.divergences)?;
@@ -27,7 +53,13 @@ pub(crate) fn restore(
     if let Some(copy) = recovered.snapshot.as_ref().filter(|snapshot| snapshot.is_copy()) {
         tracing::warn!(target: LOG_TARGET, file = %copy.path.display(), "loaded a snapshot whose name looks like that of a copy, as Java ZooKeeper does; keep copies outside of version-2 if they are not meant to be loaded");
     }
-    Ok((tree, recovered, recent))
+    Ok(loaded)
+}
+
+fn log_salvage(error: &StoreError, store: &Store, settings: Settings) {
+    if let Ok(Salvage { description, .. }) = Salvage::after(error, store, settings) {
+        tracing::error!(target: LOG_TARGET, "{description}");
+    }
 }
 
 /// Logs why a member whose data is not trustworthy does not vote, and what helps.
@@ -36,7 +68,7 @@ pub(crate) fn log_missing_data(store: &Store, recovered: &Recovered) {
         tracing::warn!(
             target: LOG_TARGET,
             zxid = %recovered.last_zxid,
-            "version-2/zebu.refilling says that the copy of a leader's data was interrupted: this server does not vote until a leader has sent the rest; start a quorum of the other servers. Only if a Java server has served clients from this directory since, the data is complete: then delete that file and restart"
+            "version-2/zebu.refilling says that the copy of a leader's data was interrupted: this server does not vote until a leader has sent the rest; start a quorum of the other servers"
         );
     } else {
         tracing::warn!(
@@ -57,7 +89,7 @@ fn log_divergence(store: &Store, first: Divergence, transactions: u64) -> Result
         expected = %format_args!("{:x}", first.expected),
         found = %format_args!("{:x}", first.found),
         transactions,
-        "the tree differs from the digests in the log, starting at this transaction: earlier data may be missing. If the rest of the ensemble is healthy, stop this server, empty its version-2 folders, and restart it to resync from the leader; otherwise compare the data with a backup"
+        "the tree differs from the digests in the log, starting at this transaction: earlier data may be missing, or the leader of that time had a wrong tree. Members of an ensemble compare their trees, and zebu status shows the result; compare the data of a standalone server with a backup"
     );
     Ok(())
 }

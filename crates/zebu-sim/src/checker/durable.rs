@@ -27,6 +27,19 @@ impl Durable {
         self.last = self.last.min(to);
     }
 
+    pub(crate) const fn accepted(&self) -> Epoch {
+        self.accepted
+    }
+
+    /// Records that the server knows its files to be damaged, and no longer claims their history.
+    pub(crate) fn damaged(&mut self, has_lost_promise: bool) {
+        let accepted = if has_lost_promise { Epoch(0) } else { self.accepted };
+        *self = Self {
+            accepted,
+            ..Self::default()
+        };
+    }
+
     /// Checks that a restarted server still has every epoch and transaction that it acknowledged (invariant I5). `own`
     /// is the history that the server loaded from disk. Returns `None` if nothing was lost.
     pub(crate) fn lost_by(&self, own: OwnHistory) -> Option<Lost> {

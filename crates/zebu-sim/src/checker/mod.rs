@@ -19,6 +19,8 @@ pub(crate) use self::sessions::Given;
 /// it.
 #[derive(Default)]
 pub(crate) struct Checker {
+    /// Whether a scenario has made a tree wrong, and checks the trees itself.
+    pub(crate) allows_wrong_trees: bool,
     /// All committed transactions in order, and a hash of the state after each of them.
     committed: Vec<Zxid>,
     states: Vec<u64>,
@@ -209,7 +211,7 @@ impl Checker {
         let Some((txn, _)) = self.proposed.get(&zxid) else {
             return Err(format!("{zxid} is committed, and nobody proposed it"));
         };
-        let state = self.reference.commit(zxid, txn)?;
+        let state = self.reference.commit(zxid, txn, !self.allows_wrong_trees)?;
         self.committed.push(zxid);
         self.states.push(state);
         Ok(())
@@ -243,7 +245,7 @@ impl Checker {
     fn is_state(&self, sid: Sid, zxid: Zxid, state: u64) -> Verdict {
         let at = self.committed.binary_search(&zxid);
         let expected = at.map_or_else(|_| Reference::empty_state(), |at| self.states[at]);
-        if state == expected {
+        if state == expected || self.allows_wrong_trees {
             return Ok(());
         }
         Err(format!(
@@ -282,7 +284,9 @@ impl Checker {
         let Some(record) = self.reference.record(zxid) else {
             return Err(format!("{answer:?}: nothing is committed there"));
         };
-        let is_its = (record.session, record.cxid) == (session, xid);
+        // Each connection counts its xids anew, so only the data tells its writes from those of an earlier one.
+        let is_written = record.data.is_none() || data.is_none() || record.data.as_deref() == data;
+        let is_its = (record.session, record.cxid) == (session, xid) && is_written;
         if !is_its && err == ErrorCode::SessionExpired.code() {
             // While a session ends in portions, its writes are refused without a transaction. The mark is checked at the
             // end, because it may still wait for a busy log.
@@ -292,8 +296,7 @@ impl Checker {
         }
         let is_said = err == record.err.unwrap_or(0);
         let is_made = path.is_none() || record.created.as_deref() == path;
-        let is_written = record.data.is_none() || data.is_none() || record.data.as_deref() == data;
-        if !(is_its && is_said && is_made && is_written) {
+        if !(is_its && is_said && is_made) {
             return Err(format!("{answer:x?}, and there is {record:x?}"));
         }
         self.acknowledged.insert(zxid);

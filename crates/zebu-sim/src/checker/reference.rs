@@ -103,11 +103,11 @@ impl Reference {
     }
 
     /// Applies the next transaction. Returns a hash of the resulting state.
-    pub(super) fn commit(&mut self, zxid: Zxid, txn: &[u8]) -> Result<u64, String> {
+    pub(super) fn commit(&mut self, zxid: Zxid, txn: &[u8], checks_digest: bool) -> Result<u64, String> {
         let record = TxnRecord::decode(txn).map_err(|error| format!("{zxid} cannot be read: {error}"))?;
         let mut changed = Changed::default();
         self.tree.apply(&record, &mut changed);
-        let said = record.digest.map(|digest| digest.tree);
+        let said = record.digest.map(|digest| digest.tree).filter(|_| checks_digest);
         if said.is_some_and(|said| said != self.tree.digest()) {
             return Err(format!("{zxid} brings a digest that is not that of the tree (I7)"));
         }

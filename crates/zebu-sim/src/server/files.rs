@@ -8,8 +8,9 @@ use bytes::Bytes;
 use zebu_proto::Zxid;
 use zebu_proto::client::FRAME_BYTES_MAX;
 use zebu_proto::quorum::{SnapshotPart, SnapshotStream};
+use zebu_proto::snapshot::NodeRecord;
 use zebu_proto::txn::TxnDigest;
-use zebu_recovery::restore;
+use zebu_recovery::{Loaded, restore, restore_or_await_repair};
 use zebu_store::sim_disk::SimDisk;
 use zebu_store::{Disk as _, Recovered, Replaced, Sections, SnapshotDigest, Store, StoreError};
 use zebu_tree::{Loader, Replayed, Settings, Tree};
@@ -43,6 +44,15 @@ pub(crate) fn fingerprint(tree: &Tree) -> u64 {
 
 /// Decodes a tree that a leader has sent.
 pub(crate) fn received(dump: &Dump) -> Tree {
+    decode(dump, None)
+}
+
+/// Decodes a tree, and adds a node that no transaction has created.
+pub(crate) fn spoiled(dump: &Dump) -> Tree {
+    decode(dump, Some(&format!("/spoiled-{:x}", dump.digest)))
+}
+
+fn decode(dump: &Dump, extra: Option<&str>) -> Tree {
     let broken = |what: String| -> ! { panic!("the tree of a leader at {}: {what}", dump.zxid) };
     let mut stream = SnapshotStream::new(FRAME_BYTES_MAX);
     let mut loader = Loader::new(Settings::default());
@@ -58,7 +68,15 @@ pub(crate) fn received(dump: &Dump) -> Tree {
         match part {
             SnapshotPart::Session { session, timeout_ms } => loader.session(session, timeout_ms),
             SnapshotPart::Acl { key, list } => loader.acl(key, list),
-            SnapshotPart::Node(node) => loader.node(&node).unwrap_or_else(|error| broken(error.to_string())),
+            SnapshotPart::Node(node) => {
+                let copy = extra.filter(|_| node.path.is_empty()).map(|path| NodeRecord {
+                    path: path.into(),
+                    ..node.clone()
+                });
+                for node in [node].iter().chain(&copy) {
+                    loader.node(node).unwrap_or_else(|error| broken(error.to_string()));
+                }
+            }
             SnapshotPart::End => break,
         }
         at += used;
@@ -106,13 +124,22 @@ pub(crate) fn write_snapshot_for(store: &Store, dump: &Dump, replaced: Replaced)
 /// Loads the tree and the last zxid from disk, and fails if any stored digest does not match the tree. The check can be
 /// this strict because simulated servers never write fuzzy snapshots.
 pub(crate) fn load(store: &Store) -> Stored<(Tree, Recovered, RecentHistory)> {
-    let (tree, recovered, recent) = restore(store, Settings::default(), RECENT_COUNT)?;
-    check_replayed(&tree).map_err(|what| StoreError::Unfinished {
+    let loaded = load_with(store, false)?;
+    Ok((loaded.tree, loaded.recovered, loaded.recent))
+}
+
+/// Like [`load`]. If `can_be_repaired`, damaged files give an empty tree instead of an error.
+pub(crate) fn load_with(store: &Store, can_be_repaired: bool) -> Stored<Loaded> {
+    let loaded = match can_be_repaired {
+        true => restore_or_await_repair(store, Settings::default(), RECENT_COUNT)?,
+        false => restore(store, Settings::default(), RECENT_COUNT)?.into(),
+    };
+    check_replayed(&loaded.tree).map_err(|what| StoreError::Unfinished {
         path: "/data".into(),
-        zxid: recovered.last_zxid,
+        zxid: loaded.recovered.last_zxid,
         source: Arc::new(what.into()),
     })?;
-    Ok((tree, recovered, recent))
+    Ok(loaded)
 }
 
 /// Checks that all digests in the snapshot and log files matched the tree while it was being loaded.

@@ -71,6 +71,12 @@ pub(crate) enum Step {
     // Reports to the checker.
     Elected,
     Refused(Mismatch),
+    /// The running server has found its files damaged.
+    Damaged {
+        has_lost_promise: bool,
+    },
+    /// A comparison has shown that the server's tree differs.
+    TreeFinding(zebu_member::TreeFinding),
     RoleOver(&'static str),
     WritesRepeated(usize),
     Proposed(Vec<Proposal>),

@@ -20,6 +20,10 @@ impl World {
         if self.plan.has_leader_changes && !self.random.once_in(4) {
             return self.change_leader(one);
         }
+        if self.plan.has_damage && self.random.once_in(2) {
+            self.damage_files(one);
+            return Ok(());
+        }
         match self.random.below(if self.plan.is_mixed { 20 } else { 18 }) {
             0 | 1 => {
                 let is_power_failure = self.random.once_in(2);
@@ -133,10 +137,10 @@ impl World {
     pub(super) fn may_be_wiped(&self, index: usize) -> bool {
         let wiped = &self.servers[index];
         let config = self.newest_config();
-        let all_whole = self
-            .servers
-            .iter()
-            .all(|server| !config.is_participant(server.sid) || (server.is_refilled && server.was_trusted));
+        let all_whole = self.servers.iter().all(|server| {
+            !config.is_participant(server.sid)
+                || (server.is_refilled && server.was_trusted && !server.private.has_damage)
+        });
         if self.is_changing() {
             // Do not wipe any server during a membership change. Even a non-voter may be about to become a voter, and
             // may already count towards the new quorum.

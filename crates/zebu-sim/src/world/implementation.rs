@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use zebu_store::Disk as _;
 use zebu_store::sim_disk::Tear;
 
+use super::damage::Files;
 use super::*;
 use crate::java::{self, Refusal, Standing};
 use crate::server::{Dump, fingerprint};
@@ -39,8 +40,12 @@ pub(super) struct Private {
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether a scenario has given the server the files of another history.
     pub(super) has_other_history: bool,
-    /// Whether an operator has deleted the newest log file by mistake.
-    pub(super) has_lost_log: bool,
+    /// Whether files were damaged, and no leader's tree has replaced them since. The server may not need them yet.
+    pub(super) has_damage: bool,
+    /// Whether a leader's tree has replaced the damaged files, and the rest of the repair is still to come.
+    pub(super) is_half_repaired: bool,
+    /// The files as they were at an earlier start.
+    pub(super) older: Files,
     /// A tree that the server has received from the leader but has not finished saving. Used for
     /// [`Bug::InstallCompletedLate`].
     pub(super) interrupted: Option<Dump>,
@@ -55,6 +60,12 @@ impl Private {
         // The new tree supersedes any tree that zebu had only partly saved, so zebu discards the partial one. A Java
         // server does not know about the partial tree, and therefore leaves it in place.
         self.interrupted.take_if(|_| !self.is_java);
+        self.is_half_repaired = self.has_damage;
+    }
+
+    /// Records that the server has begun to serve.
+    pub(super) fn serves(&mut self) {
+        self.has_damage &= !std::mem::take(&mut self.is_half_repaired);
     }
 }
 
@@ -71,7 +82,7 @@ impl World {
         let found = java::start(disk);
         let wants_java = std::mem::take(&mut private.must_be_java) || wants_java;
         let was_java = private.is_java;
-        private.is_java = wants_java && found.is_ok() && server.was_trusted && !private.has_lost_log;
+        private.is_java = wants_java && found.is_ok() && server.was_trusted && !private.has_damage;
         let known = private_files(disk);
         let known = known
             .into_iter()
@@ -119,8 +130,8 @@ impl World {
 
     /// Checks that zebu has loaded the same state that a Java server would (invariant I12).
     ///
-    /// The check also fails if a Java server could not start from these files. There are two exceptions: a log that was
-    /// torn by a power failure, and inconsistent files left behind by an earlier Java server.
+    /// The check also fails if a Java server could not start from these files. The exceptions are damaged files, a log
+    /// that was torn by a power failure, and inconsistent files left behind by an earlier Java server.
     pub(super) fn check_meaning(&mut self, index: usize, found: &Result<Standing, Refusal>) -> Outcome<()> {
         let server = &mut self.servers[index];
         let is_left_by_java = std::mem::replace(&mut server.private.is_left_by_java, server.private.is_java);
@@ -140,6 +151,7 @@ impl World {
         match found {
             Ok(found) if *found == own => self.report.starts_for_both += 1,
             Err(Refusal::Torn(_)) => {}
+            _ if server.private.has_damage => {}
             Err(Refusal::Contradiction(_)) if is_left_by_java => {}
             found => {
                 let sid = server.sid;
@@ -188,7 +200,6 @@ impl World {
         }
         self.trace(index, || format!("{} is deleted", path.display()));
         self.down(index, false);
-        let is_unnoticed = self.has(Bug::LostLogUnnoticed);
         let server = &mut self.servers[index];
         // By the time an operator acts, the file system has made the marker's name durable.
         let removed = server
@@ -200,21 +211,7 @@ impl World {
             // The power failed during the deletion.
             server.disk.restart();
         }
-        if is_unnoticed {
-            take(&server.disk, &note);
-        }
-        server.private.has_lost_log = true;
-        server.is_refilled = false;
-        let delay = self.random.between(10, 3000);
-        self.at(delay, Event::Start(index));
-    }
-
-    /// Handles a server that refuses to start because its newest log file is missing. The operator wipes the disk, and
-    /// the server gets its data from the other servers.
-    pub(super) fn missed_log(&mut self, index: usize, error: &StoreError) {
-        self.trace(index, || format!("refuses to start: {error}"));
-        self.report.lost_logs += 1;
-        self.wipe(index);
+        self.note_damage(index);
         let delay = self.random.between(10, 3000);
         self.at(delay, Event::Start(index));
     }

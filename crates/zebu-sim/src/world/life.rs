@@ -84,6 +84,7 @@ impl World {
             several_addresses: false,
             containers: ContainerConfig::default(),
         };
+        self.review_files(index);
         let found = self.choose_implementation(index);
         let kept = self.servers[index].kept.clone();
         let fresh_id = self.fresh_id(index);
@@ -116,8 +117,10 @@ impl World {
                     member.keep_contact(times);
                 }
                 let own = member.peer().own();
+                if member.peer().is_damaged() {
+                    self.check_damage_found(index, member.peer().has_lost_promise() || member.peer().is_observer())?;
+                }
                 let server = &mut self.servers[index];
-                server.private.has_lost_log = false;
                 server.was_trusted |= process.machine.is_trusted;
                 let lost = server.durable.lost_by(own);
                 server.process = Some(process);
@@ -129,12 +132,6 @@ impl World {
                 self.check_meaning(index, &found)?;
                 self.act(self.side(index), Member::begin)?;
                 self.check_logged_config(index)
-            }
-            Err(error)
-                if matches!(error, StoreError::MissingLog { .. }) && self.servers[index].private.has_lost_log =>
-            {
-                self.missed_log(index, &error);
-                Ok(())
             }
             Err(error) => self.disk_failed(index, &error),
         }

@@ -1,6 +1,7 @@
 //! The simulated servers and their disks, the clients, the network between them, and the event queue.
 
 mod clients;
+mod damage;
 mod election;
 mod faults;
 mod holding;
@@ -34,6 +35,7 @@ use zebu_store::sim_disk::{Random, SimDisk};
 use zebu_zab::{LearnerId, LogRead};
 
 use self::clients::Client;
+pub use self::damage::Harm;
 use self::implementation::Private;
 use self::lasting::Impaired;
 pub use self::lasting::Impairment;

@@ -230,6 +230,8 @@ impl World {
             }
             Step::SaveIdentity => self.save_identity_later(side, ms),
             Step::Refused(mismatch) => return self.check_refusal(index, mismatch),
+            Step::Damaged { has_lost_promise } => return self.check_damage_found(index, has_lost_promise),
+            Step::TreeFinding(finding) => return self.check_tree_finding(index, finding),
             step => return self.check(side, step),
         }
         Ok(())
@@ -278,7 +280,9 @@ impl World {
             Step::Applied {
                 divergence: Some(divergence),
                 ..
-            } => Err(format!("server {sid} is not what its leader was: {divergence:?} (I7)")),
+            } if !self.checker.allows_wrong_trees => {
+                Err(format!("server {sid} is not what its leader was: {divergence:?} (I7)"))
+            }
             Step::Applied {
                 before,
                 zxid,
@@ -299,6 +303,7 @@ impl World {
                 is_leader,
             } => {
                 self.servers[index].is_refilled = true;
+                self.servers[index].private.serves();
                 if is_leader {
                     self.check_members(sid, epoch, config)?;
                     self.report.epochs += 1;
@@ -368,9 +373,14 @@ impl World {
     pub(super) fn read_log(&mut self, side: Side, read: LogRead, limit: LogLimit) -> Outcome<()> {
         let is_too_much = read.may_be_declined && limit == LogLimit::SizeOfSnapshot && self.random.once_in(2);
         let is_long = self.random.once_in(2);
+        let has_damage = self.servers[side.server].private.has_damage;
         let mut is_read = false;
         self.act(side, |member, machine| {
-            let part = machine.log_part(read);
+            // As in a real server, a learner gets the tree if the log cannot be read.
+            let part = machine.log_part(read).or_else(|error| match error.damaged_file() {
+                Some(_) if has_damage => Ok(None),
+                _ => Err(error),
+            });
             let mut part = machine.stored(part)?;
             // Sometimes return only the first chunk, to simulate a range that is too long to read at once.
             if let Some(part) = part.as_mut().filter(|_| is_long || is_too_much) {

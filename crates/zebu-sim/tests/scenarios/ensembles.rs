@@ -2,11 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-use zebu_sim::{Bug, Ensemble, Plan, Violation};
+use zebu_sim::{Bug, Ensemble, Harm, Plan, Violation};
 use zebu_store::sim_disk::Fault;
 use zebu_zab::Mismatch;
 
-use crate::{plan, with_seeds, write};
+use crate::{holds, plan, with_seeds, write};
 
 type Outcome = Result<(), Violation>;
 
@@ -173,6 +173,32 @@ fn a_tree_that_ends_in_a_snapshot_is_not_continued_with_another_log() {
             Ok(())
         });
     }
+}
+
+/// After 700 writes, the leader must read its log to compare.
+#[test]
+fn a_damaged_member_is_not_repaired_by_a_leader_that_lacks_its_history() {
+    let scenario = |seed, plan: Plan, writes| {
+        let mut later = aged(seed, plan, 0, 5)?;
+        write_on_leader(&mut later, 20)?;
+        later.run_for(6000)?;
+        let mut ensemble = aged(seed, plan, 0, 5)?;
+        ensemble.give_files_from(0, &later);
+        for name in ensemble.file_names(0, "snapshot.") {
+            ensemble.damage(0, &name, Harm::Cut(500));
+        }
+        (1..3).for_each(|index| ensemble.crash(index, false));
+        (1..3).try_for_each(|index| ensemble.start(index))?;
+        write_on_leader(&mut ensemble, writes)?;
+        assert!(matches!(stays_out(&mut ensemble)?, Some(Mismatch::Lacks(_))));
+        Ok(())
+    };
+    holds(
+        plan(3),
+        |seed, plan| scenario(seed, plan, 3),
+        &[Bug::LackingLeaderRepairs],
+    );
+    with_seeds(|seed| scenario(seed, plan(3), 700));
 }
 
 #[test]

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 mod contact;
+mod damage;
 mod disks;
 mod ensembles;
 mod history;

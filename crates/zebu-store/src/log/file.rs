@@ -157,6 +157,11 @@ impl LogFileReader {
         self.last
     }
 
+    /// The last transaction before this file, if its header names one.
+    pub(crate) const fn previous(&self) -> Option<Zxid> {
+        self.previous
+    }
+
     /// Returns whether the log is known to have no gap between `before` and `next`. `next` is the transaction returned
     /// most recently, and `before` is its predecessor in the log.
     ///

@@ -281,6 +281,7 @@ impl LogIterator {
             return Ok(None);
         };
         let is_first = reader.last().is_none();
+        let previous = reader.previous().filter(|_| is_first);
         let Some(RawRecord { zxid, offset, body }) = reader.next()? else {
             return self.end_of_file().map(|()| None);
         };
@@ -303,7 +304,7 @@ impl LogIterator {
         if self.last == Some(zxid) && is_failure(body) {
             return Ok(None);
         }
-        match self.sequence(found)? {
+        match self.sequence(found, previous)? {
             Sequence::Repeated(earlier) => {
                 self.compare(earlier, found)?;
                 Ok(None)
@@ -319,7 +320,8 @@ impl LogIterator {
         }
     }
 
-    fn sequence(&self, found: Seen) -> Result<Sequence, StoreError> {
+    /// `previous` is what the header of a file says about the transaction before `found`, its first one.
+    fn sequence(&self, found: Seen, previous: Option<Zxid>) -> Result<Sequence, StoreError> {
         let zxid = found.zxid;
         if self.last.is_some_and(|last| zxid <= last) {
             let index = self.seen.binary_search_by_key(&zxid, |seen| seen.zxid);
@@ -334,10 +336,12 @@ impl LogIterator {
         // The caller wants only transactions newer than `base`, so ignore gaps up to that zxid. Such gaps can be
         // legitimate: a snapshot received from a leader may contain transactions that the older log files lack.
         let before = self.last.map_or(self.base, |last| last.max(self.base));
-        if follows(before, zxid) {
-            Ok(Sequence::New)
-        } else {
-            Err(self.damage(found, LogProblem::Gap(zxid)))
+        // Zxids cannot show how an epoch has ended. A later `base` is no contradiction: it may be the start of an epoch.
+        match previous {
+            _ if !follows(before, zxid) => Err(self.damage(found, LogProblem::Gap(zxid))),
+            Some(previous) if before < previous => Err(self.damage(found, LogProblem::Gap(zxid))),
+            Some(previous) if before > previous.max(self.base) => Err(self.damage(found, LogProblem::Order(zxid))),
+            _ => Ok(Sequence::New),
         }
     }
 

@@ -3,7 +3,7 @@
 //! | file | directory | content |
 //! |---|---|---|
 //! | `zebu.newest-log` | `dataLogDir` | name of the log file |
-//! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist; optional third line: `reaches=` and a flushed zxid, in hexadecimal |
+//! | `zebu.expected-log` | `dataDir` | name of the log file; second line: `acceptedEpoch=` and the contents of the file `acceptedEpoch`, or nothing if that file did not exist; optional third line: `reaches=` and a flushed zxid, in hexadecimal; with `forceSync=no`, a last line `unsynced` |
 //!
 //! `zebu.newest-log` tells recovery that zebu wrote the log file, and therefore ended each batch with a trailer (see
 //! `mark.rs`). It must hold only the file name, because early versions of zebu (on-disk format 1) accept nothing else.
@@ -15,6 +15,8 @@
 //! A missing file does no harm if the newest snapshot has all its transactions. The log rolls over after a snapshot, but
 //! the batch that is being written at that moment can go beyond the snapshot. The third line then records this. Earlier
 //! releases ignore the line.
+//!
+//! A log that ends before the marker's zxid is damaged too, unless flushes did not sync it.
 //!
 //! A log file can also be deleted legitimately. Each such case avoids a false alarm in a different way:
 //! - Zebu removes `zebu.expected-log` before it deletes the log file.
@@ -30,13 +32,12 @@ use std::sync::atomic::Ordering;
 use zebu_proto::{Epoch, Zxid};
 
 use crate::disk::is_out_of_space;
-use crate::store::Shared;
+use crate::store::{Shared, read_text};
 use crate::{Disk, DiskFile, EpochFile, LogFile, StoreError, layout};
 
-/// Maximum number of bytes to read from either marker file. Valid contents are always shorter.
-const NOTE_BYTES_MAX: usize = 128;
 const ACCEPTED: &str = "acceptedEpoch=";
 const REACHES: &str = "reaches=";
+const UNSYNCED: &str = "unsynced";
 
 /// Reads `zebu.newest-log` in `dir`, and returns the first transaction of the log file named there. Returns `None` if
 /// `zebu.newest-log` is missing or invalid.
@@ -48,16 +49,9 @@ pub(super) fn newest_marked(disk: &dyn Disk, dir: &Path) -> Result<Option<Zxid>,
     Ok(text.lines().next().and_then(layout::parse_log_name))
 }
 
-/// Reads a small text file. Returns an empty string if the file is missing or not UTF-8.
+/// Reads a marker. A missing one counts as empty.
 fn read(disk: &dyn Disk, path: &Path) -> Result<String, StoreError> {
-    let read = |error| StoreError::io("read", path, error);
-    if !disk.exists(path).map_err(read)? {
-        return Ok(String::new());
-    }
-    let mut bytes = [0; NOTE_BYTES_MAX];
-    let file = disk.open(path).map_err(read)?;
-    let len = file.read_at(&mut bytes, 0).map_err(read)?;
-    Ok(std::str::from_utf8(&bytes[..len]).unwrap_or_default().to_owned())
+    Ok(read_text(disk, path)?.unwrap_or_default())
 }
 
 /// Contents of `zebu.expected-log`.
@@ -70,6 +64,8 @@ struct ExpectedLog {
     /// Value of `acceptedEpoch` when this marker was written. Recovery ignores the marker if the epoch has changed
     /// since, because a new leader may have told the server to truncate its log, which can delete the log file.
     accepted: Option<Epoch>,
+    /// Whether the flushes have synced the log.
+    is_synced: bool,
 }
 
 impl ExpectedLog {
@@ -88,16 +84,16 @@ impl ExpectedLog {
             first,
             reaches,
             accepted,
+            is_synced: !text.contains(UNSYNCED),
         })
     }
 
     fn to_text(self) -> String {
         let epoch = self.accepted.map_or_else(String::new, |epoch| epoch.to_string());
-        let text = format!("{}\n{ACCEPTED}{epoch}\n", layout::log_name(self.first));
-        match self.reaches > self.first {
-            true => format!("{text}{REACHES}{:x}\n", self.reaches.0),
-            false => text,
-        }
+        let mut lines = vec![layout::log_name(self.first), format!("{ACCEPTED}{epoch}")];
+        lines.extend((self.reaches > self.first).then(|| format!("{REACHES}{:x}", self.reaches.0)));
+        lines.extend((!self.is_synced).then(|| UNSYNCED.to_owned()));
+        lines.join("\n") + "\n"
     }
 }
 
@@ -185,6 +181,39 @@ impl Shared {
         self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])
     }
 
+    /// Prepares for a history that ends with `last`: no marker may claim more afterwards.
+    pub(crate) fn expect_no_more(&self, last: Zxid) -> Result<(), StoreError> {
+        self.last_flushed.fetch_min(last.0, Ordering::SeqCst);
+        self.shorten_identity(last)?;
+        self.expect_no_log(Zxid(last.0.saturating_add(1)))?;
+        let mut expected = self.expected_log();
+        let Some(note) = self.valid_note()?.filter(|note| note.reaches > last) else {
+            return Ok(());
+        };
+        // Unlike elsewhere, a full disk must not leave the old contents.
+        *expected = None;
+        self.remove_in_order(&self.snapshot_dir, [self.snapshot_dir.join(layout::EXPECTED_LOG_FILE)])?;
+        match note.first <= last {
+            true => self.write_expected(&mut expected, note.first, Self::write_whole),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the zxid that the history must reach according to `zebu.expected-log`. Earlier releases do not note
+    /// whether they have synced, so the present setting counts too.
+    pub(crate) fn synced_by_note(&self) -> Result<Option<Zxid>, StoreError> {
+        let note = self
+            .valid_note()?
+            .filter(|note| note.is_synced && self.options.force_sync);
+        Ok(note.map(|note| note.reaches))
+    }
+
+    /// Returns what `acceptedEpoch` said when `zebu.expected-log` was written.
+    pub(crate) fn accepted_by_note(&self) -> Result<Option<Epoch>, StoreError> {
+        let text = read(&*self.disk, &self.snapshot_dir.join(layout::EXPECTED_LOG_FILE))?;
+        Ok(ExpectedLog::parse(&text).and_then(|note| note.accepted))
+    }
+
     /// Updates the epoch in `zebu.expected-log`, so that recovery can again detect a missing log file.
     ///
     /// Accepting a new epoch invalidates this marker, because synchronizing with the new leader may truncate the log
@@ -207,6 +236,7 @@ impl Shared {
             first,
             reaches,
             accepted,
+            is_synced: self.options.force_sync,
         }
         .to_text();
         match write(self, &self.snapshot_dir, layout::EXPECTED_LOG_FILE, text.as_bytes()) {
@@ -272,6 +302,7 @@ mod tests {
                 first: Zxid(0x1_0000_00a3),
                 reaches: Zxid(0x1_0000_00a3 + more),
                 accepted,
+                is_synced: more == 0,
             };
             assert_eq!(ExpectedLog::parse(&note.to_text()), Some(note));
         }

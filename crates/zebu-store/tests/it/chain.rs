@@ -40,7 +40,7 @@ fn a_missing_file_at_the_end_is_refused() {
     bench.remove("log.6");
     let error = bench.recover().unwrap_err().to_string();
     assert!(error.contains("/zebu/version-2/log.6 is missing"), "{error}");
-    assert!(error.contains("remove /zebu/version-2/zebu.expected-log"), "{error}");
+    assert!(error.contains("/zebu/version-2/zebu.expected-log names it"), "{error}");
     bench.remove("zebu.expected-log");
     assert_eq!(bench.recover().unwrap().1.last_zxid, Zxid(5));
 

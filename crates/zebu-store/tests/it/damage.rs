@@ -20,7 +20,7 @@ fn java() -> (Bench, String) {
     (bench, name)
 }
 
-/// Uses the store to write a log, with a flush after each record.
+/// Uses the store to write a log, with a flush after each record. No marker says how far it reaches.
 fn own() -> (Bench, String) {
     let bench = Bench::new();
     let store = bench.open();
@@ -29,6 +29,7 @@ fn own() -> (Bench, String) {
         writer.append(Zxid(zxid), &txn(zxid, 100)).unwrap();
         writer.flush().unwrap();
     }
+    bench.remove("zebu.expected-log");
     (bench, "log.1".into())
 }
 
@@ -98,7 +99,6 @@ fn check_flipped(bench: &Bench, name: &str, index: usize, result: Result<(Seen, 
             assert_eq!(damage.before, (record > 1).then_some(Zxid(record - 1)));
             let text = damage.to_string();
             assert!(text.contains(&format!("byte {offset}")), "{text}");
-            assert!(text.contains("restore the directory from a copy"), "{text}");
         }
     }
 }
@@ -169,7 +169,7 @@ fn an_impossible_length_is_refused_even_in_the_last_record() {
 }
 
 #[test]
-fn the_error_names_the_neighbouring_transactions_and_the_remedy() {
+fn the_error_names_the_neighbouring_transactions() {
     let (bench, name) = java();
     let offset = start(3);
     bench.change(&name, |bytes| bytes[offset + 60] ^= 0x40);
@@ -185,9 +185,7 @@ fn the_error_names_the_neighbouring_transactions_and_the_remedy() {
     assert_eq!(
         damage.to_string(),
         format!(
-            "/zebu/version-2/log.1: wrong checksum at byte {offset}, after zxid 0x2, next complete transaction 0x4. The \
-             file is damaged: restore the directory from a copy and check the disk; in an ensemble whose other \
-             members are healthy, empty the directory and let the leader fill it"
+            "/zebu/version-2/log.1: wrong checksum at byte {offset}, after zxid 0x2, next complete transaction 0x4"
         )
     );
 }
@@ -330,7 +328,7 @@ fn a_log_copied_while_it_grew_can_be_cut_where_the_error_says() {
         bench.put("log.1", &[&early[..copied], &late[copied..]].concat());
         let damage = bench.damage();
         assert_eq!((damage.problem, damage.before), (LogProblem::Hole, Some(Zxid(3))));
-        assert!(damage.to_string().contains("truncate -s"), "{damage}");
+        assert!(damage.to_string().contains("A copy that was made while"), "{damage}");
         bench.change("log.1", |bytes| bytes.truncate(usize::try_from(damage.offset).unwrap()));
         check_prefix(&bench.recover().unwrap().0, 3);
     }

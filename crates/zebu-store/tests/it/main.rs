@@ -6,6 +6,7 @@ mod copies;
 mod crash;
 mod damage;
 mod directories;
+mod evidence;
 mod full_disk;
 mod hostile;
 mod java;

@@ -61,7 +61,7 @@ fn a_server_does_not_start_without_the_disk_of_its_log() {
     let error = error.to_string();
     assert!(error.starts_with("/empty/version-2/log.1 is missing"), "{error}");
     assert!(
-        error.ends_with("remove /zebu/version-2/zebu.expected-log"),
+        error.contains("/zebu/version-2/zebu.expected-log names it"),
         "the note is beside the snapshots: {error}"
     );
     assert_eq!(recover(&open("/logs")).unwrap().1.last_zxid, Zxid(5));

@@ -140,6 +140,8 @@ pub struct Member {
     environment: Vec<(String, String)>,
     process: Option<Process>,
     is_paused: bool,
+    /// Whether the test has damaged this member's files.
+    was_damaged: bool,
 }
 
 impl Member {
@@ -170,6 +172,7 @@ impl Member {
             environment: setup.environment.clone(),
             process: None,
             is_paused: false,
+            was_damaged: false,
         })
     }
 
@@ -216,6 +219,40 @@ impl Member {
     /// Returns the data directory.
     pub fn data(&self) -> PathBuf {
         self.folder.join("data")
+    }
+
+    /// Cuts all snapshots of a stopped member in half.
+    ///
+    /// # Errors
+    /// If a file cannot be changed.
+    pub fn damage_snapshots(&mut self) -> Result<()> {
+        self.was_damaged = true;
+        for path in self.data_files("snapshot.") {
+            let file = fs::OpenOptions::new().write(true).open(path)?;
+            file.set_len(file.metadata()?.len() / 2)?;
+        }
+        Ok(())
+    }
+
+    /// Checks that the member has been repaired only if the test has damaged it.
+    pub(super) fn check_no_false_alarm(&self) -> Result<()> {
+        let traces = [self.data_files("damaged-"), self.data_files("zebu.damaged")].concat();
+        anyhow::ensure!(
+            self.was_damaged || traces.is_empty(),
+            "{} took its healthy data for damaged: {traces:?}\n{}",
+            self.name(),
+            self.log_tail(40)
+        );
+        Ok(())
+    }
+
+    fn data_files(&self, prefix: &str) -> Vec<PathBuf> {
+        let entries = fs::read_dir(self.data().join("version-2"))
+            .into_iter()
+            .flatten()
+            .flatten();
+        let wanted = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(prefix));
+        wanted.map(|entry| entry.path()).collect()
     }
 
     /// Returns the log file. It contains the output of every process that this member has run.

@@ -223,14 +223,15 @@ impl Ensemble {
     /// Waits until all members serve clients and exactly one is the leader. Returns the leader's index.
     ///
     /// # Errors
-    /// If a process exits, or any member is not serving clients when the `within` timeout expires. The error includes
-    /// the tail of a server log.
+    /// If a process exits, a healthy member was repaired, or any member is not serving clients when the `within` timeout
+    /// expires. The error includes the tail of a server log.
     pub fn wait_until_all_serve(&mut self, within: Duration) -> Result<usize> {
         let deadline = Instant::now() + within;
         loop {
             let roles = self.roles();
             let mut leaders = (0..roles.len()).filter(|index| roles[*index] == Role::Leader);
             if let (Some(leader), None, true) = (leaders.next(), leaders.next(), roles.iter().all(Role::serves)) {
+                self.members.iter().try_for_each(Member::check_no_false_alarm)?;
                 return Ok(leader);
             }
             for member in &mut self.members {

@@ -66,6 +66,12 @@ pub(super) struct Avoidance {
     held: BTreeMap<Sid, Notification>,
 }
 
+impl Avoidance {
+    pub(super) fn has_heard(&self, sid: Sid) -> bool {
+        self.heard.contains_key(&sid)
+    }
+}
+
 impl Election {
     /// Derives the time that a winner gets from the ensemble's timeouts.
     pub(crate) fn with_limits(self, times: Times) -> Self {
@@ -173,7 +179,7 @@ impl Election {
         self.can_vote() && !is_new
     }
 
-    fn can_vote(&self) -> bool {
+    pub(super) fn can_vote(&self) -> bool {
         self.own_vote() != Vote::NONE && self.standing.last_zxid != NO_HISTORY
     }
 
@@ -224,14 +230,17 @@ impl Election {
 
     /// Returns whether this server is its own best candidate, but does not ask for votes.
     pub(super) fn withholds_candidacy(&self, looking: &Looking) -> bool {
-        looking.proposal.leader == self.me
-            && (self.failures.may_be_deaf || looking.avoidance.avoided.contains(&self.me))
+        looking.proposal.leader == self.me && (self.failures.may_be_deaf || self.stands_back(looking))
     }
 
-    /// Returns whether this server has failed to lead, and `vote` names another candidate with the same history.
+    fn stands_back(&self, looking: &Looking) -> bool {
+        looking.avoidance.avoided.contains(&self.me) || looking.reluctance != Reluctance::None
+    }
+
+    /// Returns whether this server should not lead, and `vote` names another candidate with the same history.
     pub(super) fn gives_way_to(&self, looking: &Looking, vote: &Vote) -> bool {
         let own = self.own_vote();
-        looking.avoidance.avoided.contains(&self.me)
+        self.stands_back(looking)
             && self.members.may_lead(vote.leader)
             && (vote.peer_epoch, vote.zxid) == (own.peer_epoch, own.zxid)
     }

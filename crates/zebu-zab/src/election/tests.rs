@@ -24,6 +24,7 @@ const fn standing(last_zxid: i64) -> Standing {
         current_epoch: Epoch(1),
         is_observer: false,
         yields: false,
+        doubts_tree: false,
     }
 }
 
@@ -346,6 +347,7 @@ fn former_followers_make_a_server_lead_only_if_it_has_the_history_they_voted_for
 fn server_that_yields_votes_for_any_other_server_with_its_history() {
     let yielding = Standing {
         yields: true,
+        doubts_tree: false,
         ..standing(50)
     };
     let begin = || {

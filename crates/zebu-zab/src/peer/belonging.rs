@@ -148,7 +148,8 @@ impl Peer {
             identity: EnsembleIdentity::tentative(fresh),
             committed: None,
         };
-        let record = saved.map(|saved| if self.own.last_zxid == Zxid::ZERO { anew } else { saved });
+        let is_empty = self.own.last_zxid == Zxid::ZERO && !self.is_damaged();
+        let record = saved.map(|saved| if is_empty { anew } else { saved });
         self.belonging = Some(Belonging {
             identity: record.map(|record| record.identity),
             committed: record.and_then(|record| record.committed),
@@ -164,7 +165,15 @@ impl Peer {
             shown: BTreeMap::new(),
             without: None,
         });
+        self.recall_committed();
         self
+    }
+
+    /// Lets a damaged server hold leaders to the last transaction that it knew to be committed.
+    pub(super) fn recall_committed(&mut self) {
+        if let Some(mark) = self.belonging.as_ref().and_then(|belonging| belonging.committed) {
+            self.repair.has_reached(mark.zxid);
+        }
     }
 
     /// Injects a fault: this server does not apply `rule`.
@@ -180,10 +189,12 @@ impl Peer {
     pub fn identity(&self) -> Option<EnsembleIdentity> {
         let identity = self.belonging.as_ref()?.identity?;
         let is_empty = self.recent().is_none_or(|history| history.last() == Zxid::ZERO);
-        Some(match is_empty || self.is_untrusted {
-            true => EnsembleIdentity::tentative(identity.id),
-            false => identity,
-        })
+        Some(
+            match (is_empty || self.is_untrusted) && self.repair.remains().is_none() {
+                true => EnsembleIdentity::tentative(identity.id),
+                false => identity,
+            },
+        )
     }
 
     /// The identity in a notification to server `to`. Only Java and earlier releases show none.
@@ -340,9 +351,12 @@ impl Peer {
     pub(super) fn complete_lead(&mut self, effect: &mut LeaderEffect, out: &mut Effects) {
         let Some(belonging) = &mut self.belonging else { return };
         if matches!(self.role, Role::Leading(_)) {
-            belonging
-                .identity
-                .get_or_insert(EnsembleIdentity::tentative(belonging.fresh));
+            // The loss of one file must not give the ensemble a new id, which would make older copies foreign.
+            belonging.identity.get_or_insert_with(|| {
+                let mut shown = belonging.learners.values().filter_map(|learner| learner.identity);
+                let known = shown.find(|shown| shown.is_firm() && self.own.last_zxid != Zxid::ZERO);
+                EnsembleIdentity::tentative(known.map_or(belonging.fresh, |known| known.id))
+            });
         }
         match effect {
             LeaderEffect::Send(learner, LeaderMessage::LeaderInfo { testimony, .. }) => {
@@ -472,7 +486,7 @@ impl Peer {
             LearnerEffect::Send(
                 LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. },
             ) => {
-                let history = self.belonging.as_ref().and(self.recent());
+                let history = self.belonging.as_ref().and(self.repair.remains().or(self.recent()));
                 info.introduction = history.map(|history| Introduction {
                     last_zxid: history.last(),
                     identity: self.identity(),
@@ -497,18 +511,18 @@ impl Peer {
         match message {
             // The learner leaves an outdated leader by itself. A second testimony comes from the leader's log.
             LeaderMessage::LeaderInfo { epoch, testimony, .. }
-                if (learner.is_introduced() && *epoch >= self.own.accepted_epoch)
+                if (learner.is_introduced() && *epoch >= learner.oldest_epoch(*testimony))
                     || (learner.is_promised() && testimony.is_some()) =>
             {
                 let own = OwnSide {
                     identity: belonging.identity,
                     is_observer: self.config.is_observer,
                     committed: belonging.committed,
-                    history: learner.history(),
+                    history: self.repair.remains().unwrap_or(learner.history()),
                 };
                 let verdict = match testimony.map(|testimony| own.judge(*epoch, &testimony)) {
                     // A server that has lost its data takes the whole tree of any leader.
-                    Some(_) if self.is_untrusted => Verdict::Unknown,
+                    Some(_) if self.is_untrusted && self.repair.remains().is_none() => Verdict::Unknown,
                     Some(Verdict::Foreign(_)) if !belonging.applies(IdentityRule::RefuseOtherHistory) => {
                         Verdict::Unknown
                     }
@@ -541,7 +555,7 @@ impl Peer {
                 false
             }
             LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. }
-                if learner.is_promised() && belonging.leaders.1 == Verdict::Doubtful =>
+                if learner.is_promised() && (belonging.leaders.1 == Verdict::Doubtful || self.is_untrusted) =>
             {
                 self.learn(out, Learner::ask_for_tree);
                 false

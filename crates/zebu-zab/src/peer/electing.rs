@@ -25,6 +25,7 @@ impl Peer {
         // of the last transaction.
         self.own.current_epoch = self.own.current_epoch.max(last_zxid.epoch());
         self.role = Role::Looking(history);
+        self.forget_answers();
         self.forget_unlogged(last_zxid, out);
         // A server that may have lost data never leads, even if the previous leader named it as successor.
         if let Some(leader) = self.named.take()
@@ -50,6 +51,12 @@ impl Peer {
         self.yields = yields;
     }
 
+    /// Sets whether this server's tree differs from the digests in its history. It then lets every candidate with the same
+    /// history go first. Takes effect in the next election.
+    pub const fn doubt_tree(&mut self, doubts: bool) {
+        self.doubts_tree = doubts;
+    }
+
     pub(super) const fn standing(&self) -> Standing {
         Standing {
             last_zxid: if self.is_untrusted {
@@ -60,11 +67,15 @@ impl Peer {
             current_epoch: self.own.current_epoch,
             is_observer: self.config.is_observer,
             yields: self.yields,
+            doubts_tree: self.doubts_tree,
         }
     }
 
     /// Reports a notification from another server.
     pub fn notified(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {
+        if !self.repair_admits(from, notification, now) {
+            return;
+        }
         self.elect(now, out, |election, now, notifications| {
             election.receive(from, notification, now, notifications)
         });
@@ -183,6 +194,9 @@ impl Peer {
                 let mut learner = Learner::new(identity, leader, config.times, own, history, now);
                 if self.is_untrusted {
                     learner.distrust_history();
+                }
+                if self.is_free_to_join(leader) {
+                    learner.waive_promise();
                 }
                 #[cfg(feature = "faults")]
                 if self.faults.goes_back {

@@ -15,6 +15,7 @@ use zebu_proto::Zxid;
 use zebu_tree::UnfinishedRestore;
 
 use crate::base::activity::{self, Activity};
+use crate::state::links::leader_stats::DamagedData;
 use crate::state::shared::{ServerRole, Shared};
 
 /// A write to the transaction log or a step of the node is stuck if it takes this long, in milliseconds.
@@ -88,6 +89,7 @@ type Check = fn(&Facts<'_>) -> Option<Condition>;
 /// All checks, with their names in the metric `condition`.
 const CHECKS: &[(&str, Check)] = &[
     ("other_history", other_history),
+    ("damaged", damaged),
     ("not_serving", not_serving),
     ("awaits_data", awaits_data),
     ("draining", draining),
@@ -131,9 +133,10 @@ pub(crate) fn append_lines(shared: &Shared, out: &mut String) {
     }
 }
 
-/// Appends a line to the reply of a server that does not serve, if that will last until an operator acts.
-pub(crate) fn append_other_history(shared: &Shared, out: &mut String) {
-    if let Some(condition) = other_history(&Facts { shared, tree: None }) {
+/// Appends a line to the reply of a server that does not serve, for each cause that lies in its own data.
+pub(crate) fn append_data_conditions(shared: &Shared, out: &mut String) {
+    let facts = Facts { shared, tree: None };
+    for condition in [other_history(&facts), damaged(&facts)].into_iter().flatten() {
         let _ = writeln!(out, "{}: {condition}", condition.severity.name());
     }
 }
@@ -148,6 +151,16 @@ fn other_history(facts: &Facts<'_>) -> Option<Condition> {
     let text = facts.shared.ensemble.leader_stats.refusal.lock().clone()?;
     let remedy = "if its own data is the right one, stop the others first, and see quorum-loss.md";
     Some(Severity::NotReady.because(text, remedy))
+}
+
+fn damaged(facts: &Facts<'_>) -> Option<Condition> {
+    let stats = &facts.shared.ensemble.leader_stats;
+    let data = stats.damage.lock().clone()?;
+    let remedy = match stats.refusal.lock().is_some() {
+        true => "the present leader does not repair it, because it has another history",
+        false => DamagedData::REMEDY,
+    };
+    Some(Severity::NotReady.because(data.to_string(), remedy))
 }
 
 fn not_serving(facts: &Facts<'_>) -> Option<Condition> {
@@ -172,7 +185,8 @@ fn not_serving(facts: &Facts<'_>) -> Option<Condition> {
 
 fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
     let has_no_leader = matches!(facts.shared.role(), ServerRole::Looking | ServerRole::ReadOnly);
-    (has_no_leader && facts.shared.storage.store.awaits_refill()).then(|| {
+    let is_damaged = facts.shared.ensemble.leader_stats.damage.lock().is_some();
+    (has_no_leader && !is_damaged && facts.shared.storage.store.awaits_refill()).then(|| {
         Severity::NotReady.because(
             "this server lacks data, and does not vote until a leader has sent all of it (db.autocreate=false)",
             "start a quorum of the other servers",
@@ -221,14 +235,13 @@ fn tree_differs(facts: &Facts<'_>) -> Option<Condition> {
         // The earlier leader may have been the damaged one. Only the followers can compare now.
         return Some(Severity::Warning.because(
             format!("the tree differs from that of an earlier leader, who wrote transaction {zxid}"),
-            "if most followers report a difference too, replace the data of this server; otherwise the earlier leader was \
-             damaged, and this warning ends when this server follows again",
+            "this ends by itself once a quorum of zebu members has compared their trees; zebu status compares all servers",
         ));
     }
     Some(Severity::NotReady.because(
         format!("the tree differs from that of the leader who wrote transaction {zxid}"),
-        "if the other servers agree with each other, stop this one, move its version-2 folders away, and start it \
-         again; if most followers report this, do so with the leader instead",
+        "either may be the wrong one; zebu members replace a tree that a quorum contradicts, and zebu status compares all \
+         servers",
     ))
 }
 

@@ -221,7 +221,7 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
     let allowed = &shared.config.four_letter_words;
     if let Some(mut refusal) = refusal(word, allowed, shared.serves_clients()) {
         if matches!(word, Word::Srvr) && allowed.allows(word.name()) {
-            conditions::append_other_history(shared, &mut refusal);
+            conditions::append_data_conditions(shared, &mut refusal);
         }
         return Some(refusal);
     }

@@ -40,6 +40,8 @@ pub(crate) struct LeaderStats {
     pub(crate) master: AtomicI64,
     /// Number of times that this server's tree was found to differ from the leader's after applying a transaction.
     pub(crate) divergences: AtomicU64,
+    /// Set while this server waits for a repair, whatever its role.
+    pub(crate) damage: Mutex<Option<DamagedData>>,
     /// Why this server does not join the others, and what makes it. Valid in every role.
     pub(crate) refusal: Mutex<Option<String>>,
 }
@@ -76,6 +78,7 @@ impl LeaderStats {
             proposals: Mutex::new(Sizes::NONE),
             master: AtomicI64::new(-1),
             divergences: AtomicU64::new(0),
+            damage: Mutex::new(None),
             refusal: Mutex::new(None),
         }
     }
@@ -157,6 +160,36 @@ impl LeaderStats {
             Some((sid, Arc::downgrade(link)))
         });
         *self.observers.lock() = links.collect();
+    }
+}
+
+/// What a member that waits for a repair still has.
+#[derive(Clone, Debug)]
+pub(crate) struct DamagedData {
+    /// The damaged file and what is left, in one line.
+    pub(crate) description: String,
+    /// The end of the history that can be read, and the digest of its tree.
+    pub(crate) last: zebu_proto::Zxid,
+    pub(crate) digest: u64,
+    pub(crate) has_lost_promise: bool,
+}
+
+impl DamagedData {
+    pub(crate) const REMEDY: &str = "start the other servers; only if too few of them are undamaged for a quorum, run zebu \
+                                     repair --accept-loss DATADIR on the damaged one that can read the most, and restart it";
+}
+
+impl std::fmt::Display for DamagedData {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let description = &self.description;
+        write!(
+            f,
+            "this server neither votes nor serves until a leader has repaired its data ({description})"
+        )?;
+        if self.has_lost_promise {
+            f.write_str("; without its acceptedEpoch, it also waits for all other voters or for the next election")?;
+        }
+        Ok(())
     }
 }
 

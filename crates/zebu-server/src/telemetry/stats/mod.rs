@@ -197,6 +197,8 @@ pub(crate) struct TxnTimes {
 pub(crate) struct EnsembleCounts {
     /// Number of times this server started looking for a leader.
     pub(crate) lookings: Counter,
+    /// Number of times a leader's tree has replaced damaged files or a wrong tree. `srst` does not reset it.
+    pub(crate) repairs: Counter,
     /// Duration of each election, in milliseconds.
     pub(crate) election_ms: Distribution,
     /// Duration of each interruption in this server's service to clients, in milliseconds. If the server comes back as

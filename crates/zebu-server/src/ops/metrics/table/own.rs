@@ -112,6 +112,12 @@ pub(super) static ZEBU: &[Metric] = &[
                 .collect()
         }),
     ),
+    counter(
+        "data_repairs_count",
+        Count,
+        "Times that a leader's tree has replaced this server's damaged files or wrong tree",
+        |view| view.stats.ensemble.repairs.get(),
+    ),
     gauge(
         "disk_free_bytes",
         Bytes,

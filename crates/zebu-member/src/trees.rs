@@ -1,0 +1,308 @@
+//! Finds out whose tree is wrong when digests differ. The README of this crate has the rules.
+//!
+//! The leader asks its learners in a ping with a zxid that no transaction has. The question follows its commits on the
+//! same connection, so all answers are about the same transaction. It asks when a learner joins, and when one reports a
+//! difference.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+use zebu_node::{Host, NodeRole, Stopped};
+use zebu_proto::quorum::{LeaderMessage, LearnerMessage, TreeReport};
+use zebu_proto::{Millis, Sid, Zxid};
+use zebu_tree::{Divergence, Verdict};
+use zebu_zab::{LearnerId, Peer};
+
+use crate::fault::Fault;
+use crate::handover::Successor;
+use crate::member::Member;
+use crate::outside::{Event, Outside, TreeFinding};
+
+/// The bit by which a learner offers to compare trees.
+const COMPARES_TREES: i32 = 0x0200;
+/// The question for a learner's digest.
+const QUESTION: Zxid = Zxid(i64::MIN + (1 << 57));
+/// A quorum has the learner's tree.
+const AGREED: Zxid = QUESTION.next();
+/// A quorum has the learner's tree, and the leader has another one.
+const AGREED_AGAINST_LEADER: Zxid = AGREED.next();
+/// A quorum has the leader's tree, and the learner has another one.
+const OUTVOTED: Zxid = AGREED_AGAINST_LEADER.next();
+
+/// Minimum time between two questions, and between two reports that nobody has asked for.
+const REPEAT_MS: u64 = 250;
+/// A leader that is elected again in spite of its wrong tree stays for this long, so that clients are served.
+const STEP_DOWN_EVERY_MS: u64 = 30_000;
+/// How long a leader that doubts its tree keeps it from learners, while the others can join and compare.
+const WITHHOLD_MS: u64 = 3000;
+
+/// One question, with its answers.
+#[derive(Debug)]
+struct Comparison {
+    own: TreeReport,
+    answers: BTreeMap<LearnerId, TreeReport>,
+    /// The learners that have got their verdict.
+    judged: BTreeSet<LearnerId>,
+}
+
+/// What ends with the role.
+#[derive(Debug, Default)]
+struct InRole {
+    /// The learners that take part, with their ids, and whether they serve already.
+    learners: BTreeMap<LearnerId, (Sid, bool)>,
+    comparison: Option<Comparison>,
+    is_comparison_due: bool,
+    /// The servers that have got this leader's tree while it was in doubt. They are no witnesses for it.
+    copies: BTreeSet<Sid>,
+    /// The learners whose tree differs from this leader's, and has no quorum.
+    suspects: BTreeSet<Sid>,
+    /// This learner's last answer. A leader that has never asked would not understand a report.
+    answer: Option<TreeReport>,
+}
+
+/// What a member knows about its tree and those of the others.
+#[derive(Debug, Default)]
+pub(crate) struct Trees {
+    role: InRole,
+    /// No question and no report before this time.
+    quiet_until: Millis,
+    /// The number of mismatches that this learner had counted at its last report.
+    reported_mismatches: u64,
+    /// Whether the last leader was the wrong one, so that its digests say nothing against this server.
+    has_outvoted_leader: bool,
+    /// Whether a leader's tree has replaced a wrong one. If the tree differs again, another copy will not help.
+    pub(crate) was_repaired: bool,
+    /// Whether this server has logged that a repair was futile.
+    is_futility_noted: bool,
+    stepped_down_at: Option<Millis>,
+    withholds_until: Option<Millis>,
+}
+
+impl Trees {
+    pub(crate) fn end_role(&mut self) {
+        self.role = InRole::default();
+    }
+
+    pub(crate) fn is_suspect(&self, sid: Sid) -> bool {
+        self.role.suspects.contains(&sid)
+    }
+}
+
+impl<O: Outside> Member<O> {
+    /// Returns the bit that this learner adds to its protocol version.
+    pub(crate) const fn offer_to_compare(&self) -> i32 {
+        if self.contact.is_some() { COMPARES_TREES } else { 0 }
+    }
+
+    /// Returns whether this server has evidence against its tree.
+    pub(crate) fn doubts_tree(&self, out: &mut O) -> bool {
+        let differs = out.host().read(|replica, _| replica.tree().differs_since().is_some());
+        differs && !self.trees.has_outvoted_leader
+    }
+
+    /// Forgets the digests of a leader that was outvoted. Call this when a new epoch is established.
+    pub(crate) fn forget_wrong_leader(&mut self, out: &mut O) {
+        if core::mem::take(&mut self.trees.has_outvoted_leader) {
+            note_verdict(out, Verdict::Equal);
+        }
+    }
+
+    fn own_report(&self, out: &mut O) -> TreeReport {
+        TreeReport {
+            zxid: self.node.applied(),
+            digest: out.host().read(|replica, _| replica.tree().digest()),
+            is_doubted: self.doubts_tree(out),
+        }
+    }
+
+    /// Asks the learners, or tells the leader of a new difference. All commits that were sent must have been applied.
+    pub(crate) fn watch_trees(&mut self, out: &mut O) {
+        let (mismatches, _) = self.node.divergences();
+        let has_news = self.trees.role.answer.is_some() && mismatches != self.trees.reported_mismatches;
+        if !has_news && !self.trees.role.is_comparison_due {
+            return;
+        }
+        let now = out.host().mono();
+        if now < self.trees.quiet_until {
+            return;
+        }
+        self.trees.quiet_until = now.plus(REPEAT_MS);
+        let own = self.own_report(out);
+        if has_news {
+            self.trees.reported_mismatches = mismatches;
+            out.send_to_leader(&LearnerMessage::Tree(TreeReport { digest: 0, ..own }));
+        } else {
+            let role = &mut self.trees.role;
+            role.is_comparison_due = false;
+            role.learners.retain(|id, _| self.peer.has_learner(*id));
+            for (id, _) in role.learners.iter().filter(|(_, (_, serves))| *serves) {
+                out.send_to_learner(*id, &LeaderMessage::Ping { zxid: QUESTION });
+            }
+            let (answers, judged) = (BTreeMap::new(), BTreeSet::new());
+            role.comparison = Some(Comparison { own, answers, judged });
+        }
+        out.flush_links();
+    }
+
+    // The leader.
+
+    /// Notes a learner's offer to compare trees.
+    pub(crate) fn note_offer_to_compare(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) {
+        if let LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } = message
+            && info.protocol_version & self.offer_to_compare() != 0
+            && self.peer.as_leader().is_some()
+        {
+            let learners = &mut self.trees.role.learners;
+            learners.retain(|id, _| self.peer.has_learner(*id));
+            learners.insert(id, (info.sid, false));
+        }
+    }
+
+    /// Notes that a learner begins to serve.
+    pub(crate) fn compare_with(&mut self, id: LearnerId) {
+        if let Some((_, serves)) = self.trees.role.learners.get_mut(&id) {
+            (*serves, self.trees.role.is_comparison_due) = (true, true);
+        }
+    }
+
+    /// Returns whether this leader must not send its tree to a learner yet.
+    pub(crate) fn withholds_tree(&mut self, out: &mut O, id: LearnerId) -> bool {
+        let sid = self.peer.as_leader().and_then(|leader| leader.sid_of(id));
+        let Some(sid) = sid.filter(|_| !self.has(Fault::SendsDoubtedTree)) else {
+            return false;
+        };
+        if !self.doubts_tree(out) {
+            self.trees.withholds_until = None;
+            return false;
+        }
+        let now = out.host().mono();
+        let until = *self.trees.withholds_until.get_or_insert(now.plus(WITHHOLD_MS));
+        if now < until && self.peer.could_elect(|other| other != sid) {
+            return true;
+        }
+        self.trees.role.copies.insert(sid);
+        false
+    }
+
+    /// Handles a learner's answer, or its report of a difference, which has no digest.
+    pub(crate) fn tree_reported(&mut self, out: &mut O, id: LearnerId, report: TreeReport) {
+        let role = &mut self.trees.role;
+        let Some((sid, true)) = role.learners.get(&id).copied() else {
+            return;
+        };
+        let comparison = role.comparison.as_mut();
+        let is_answer = |own: TreeReport| own.zxid == report.zxid && own.digest != 0 && report.digest != 0;
+        let Some(comparison) = comparison.filter(|comparison| is_answer(comparison.own)) else {
+            role.is_comparison_due |= report.is_doubted && report.digest == 0;
+            return;
+        };
+        comparison.answers.insert(id, report);
+        let own = comparison.own;
+        match report.digest != own.digest && !own.is_doubted {
+            true => role.suspects.insert(sid),
+            false => role.suspects.remove(&sid),
+        };
+        let is_shared = self.has_quorum_for(report.digest) || self.has(Fault::JudgesTreesAlone);
+        if self.has_quorum_for(own.digest) || self.has(Fault::JudgesTreesAlone) {
+            if own.is_doubted {
+                note_verdict(out, Verdict::Equal);
+            }
+            self.send_verdicts(out, |answer| match answer.digest == own.digest {
+                true => answer.is_doubted.then_some(AGREED),
+                false => Some(OUTVOTED),
+            });
+        } else if is_shared {
+            self.send_verdicts(out, |answer| {
+                (answer.digest == report.digest).then_some(AGREED_AGAINST_LEADER)
+            });
+            note_verdict(out, difference(own, report.digest));
+            self.make_way(out, TreeFinding::LeaderOutvoted(own.zxid), STEP_DOWN_EVERY_MS);
+        } else if own.is_doubted && report.digest != own.digest && !report.is_doubted {
+            // Nothing is decided, so this happens once: with three different trees, each would make way in turn.
+            self.make_way(out, TreeFinding::LeaderDoubted(own.zxid), u64::MAX);
+        }
+    }
+
+    /// Returns whether a quorum has answered the last question with `digest`.
+    fn has_quorum_for(&self, digest: u64) -> bool {
+        let role = &self.trees.role;
+        let Some(Comparison { own, answers, .. }) = &role.comparison else {
+            return false;
+        };
+        let agreeing = answers.iter().filter(|(_, answer)| answer.digest == digest);
+        let mut voters: BTreeSet<Sid> = agreeing.filter_map(|(id, _)| Some(role.learners.get(id)?.0)).collect();
+        voters.extend((own.digest == digest).then_some(self.config.sid));
+        let members = self.peer.members();
+        members.all_quorums(|sid| members.is_voter(sid) && voters.contains(&sid) && !role.copies.contains(&sid))
+    }
+
+    fn send_verdicts(&mut self, out: &mut O, verdict: impl Fn(&TreeReport) -> Option<Zxid>) {
+        let role = &mut self.trees.role;
+        let Some(comparison) = &mut role.comparison else { return };
+        for (id, answer) in &comparison.answers {
+            let Some(zxid) = verdict(answer).filter(|_| comparison.judged.insert(*id)) else {
+                continue;
+            };
+            out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
+            if let Some((sid, _)) = role.learners.get(id).filter(|_| zxid != OUTVOTED) {
+                role.suspects.remove(sid);
+            }
+        }
+    }
+
+    /// Hands the leadership over, unless this server has done so for its tree within `every_ms`.
+    fn make_way(&mut self, out: &mut O, finding: TreeFinding, every_ms: u64) {
+        let now = out.host().mono();
+        let is_due = self.trees.stepped_down_at.is_none_or(|at| now.since(at) >= every_ms);
+        if is_due && self.node.role() == NodeRole::Leading && !self.has(Fault::LeadsWithWrongTree) {
+            self.trees.stepped_down_at = Some(now);
+            out.note(Event::Tree(finding));
+            self.begin_handover(Successor::Any, now);
+        }
+    }
+
+    // Learners.
+
+    /// Handles a ping of the leader if it is about trees, and returns whether it is.
+    pub(crate) fn take_tree_ping(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
+        if !(QUESTION..=OUTVOTED).contains(&zxid) {
+            return Ok(false);
+        }
+        match (zxid, self.trees.role.answer) {
+            _ if self.node.role() != NodeRole::Learning => {}
+            (QUESTION, _) => {
+                self.commit(out)?;
+                let answer = *self.trees.role.answer.insert(self.own_report(out));
+                out.send_to_leader(&LearnerMessage::Tree(answer));
+            }
+            (OUTVOTED, Some(answer)) => {
+                note_verdict(out, difference(answer, 0));
+                if !self.trees.was_repaired || self.has(Fault::RepairsInVain) {
+                    out.note(Event::Tree(TreeFinding::Outvoted(answer.zxid)));
+                    self.ask_peer(out, |peer, _, effects| Peer::ask_for_tree(peer, effects))?;
+                } else if !core::mem::replace(&mut self.trees.is_futility_noted, true) {
+                    out.note(Event::Tree(TreeFinding::OutvotedAgain(answer.zxid)));
+                }
+            }
+            (_, Some(_)) => {
+                note_verdict(out, Verdict::Equal);
+                self.trees.has_outvoted_leader = zxid == AGREED_AGAINST_LEADER;
+            }
+            (_, None) => out.note(Event::UnexpectedAnswer),
+        }
+        Ok(true)
+    }
+}
+
+const fn difference(own: TreeReport, expected: u64) -> Verdict {
+    Verdict::Different(Divergence {
+        zxid: own.zxid,
+        expected,
+        found: own.digest,
+    })
+}
+
+fn note_verdict(out: &mut impl Outside, verdict: Verdict) {
+    out.host()
+        .change(|replica, _, _| replica.tree_mut().note_verdict(verdict));
+}

@@ -1,0 +1,171 @@
+//! What a server does with damaged files: it finds out what is left, and then waits for a repair or accepts the loss.
+
+use zebu_proto::Zxid;
+use zebu_proto::txn::TxnDigest;
+use zebu_store::{Recovered, Sections, SnapshotDigest, Store, StoreError};
+use zebu_tree::{Settings, Tree};
+use zebu_zab::{RecentHistory, Remains};
+
+use crate::{TreeSink, restore};
+
+/// How much of a tree is encoded at once.
+const PIECE_BYTES: usize = 1 << 20;
+
+/// The part of damaged data that can be read.
+pub struct Salvage {
+    /// The tree just before the first damage.
+    tree: Tree,
+    recent: RecentHistory,
+    /// The highest zxid that the files show.
+    shown: Zxid,
+    /// The damaged file and what is left, in one line. It names no node and no directory.
+    pub description: String,
+}
+
+impl Salvage {
+    /// Reads the history up to the first damage, after `error` has ended a recovery. Changes no file.
+    ///
+    /// # Errors
+    /// `error` if it is no damage, or a failure of the disk that is none.
+    pub fn after(error: &StoreError, store: &Store, settings: Settings) -> Result<Self, StoreError> {
+        let file = error.damaged_file().ok_or_else(|| error.clone())?;
+        let mut sink = TreeSink::new(settings, 1);
+        store.salvage(&mut sink)?;
+        let (tree, recent) = sink.finish();
+        let (last, nodes) = (recent.last(), tree.node_count());
+        let shown = store.shown_zxid(error)?.max(last);
+        let file = file.file_name().unwrap_or_default().to_string_lossy();
+        let cause = match error {
+            StoreError::AwaitsRepair { description, .. } => {
+                description.split(';').next().unwrap_or_default().to_owned()
+            }
+            StoreError::MissingLog { .. } => format!("{file} is missing"),
+            StoreError::LogWithoutSnapshot { .. } | StoreError::MissingSnapshot { .. } => {
+                format!("{file} has no snapshot before it")
+            }
+            StoreError::EpochWithoutData { .. } => "all snapshots and logs are missing".to_owned(),
+            _ => format!("{file} shows damage"),
+        };
+        Ok(Self {
+            tree,
+            recent,
+            shown,
+            description: format!(
+                "{cause}; the history can be read up to {last} ({nodes} nodes), and the files show that it reached {shown}"
+            ),
+        })
+    }
+
+    /// Makes the salvaged tree the server's data. The old files are kept, as after a repair.
+    ///
+    /// # Errors
+    /// If the disk fails. The next start can then try again.
+    pub fn accept(mut self, store: &Store) -> Result<(), StoreError> {
+        store.await_repair(&self.description, self.shown)?;
+        let last = self.recent.last();
+        let capture = self.tree.begin_capture();
+        let (mut writer, mut bytes) = (store.snapshot_writer(last)?, Vec::new());
+        capture.encode_head(&mut bytes);
+        loop {
+            let is_complete = self.tree.read_capture(&capture, &mut bytes, PIECE_BYTES);
+            writer.write(&bytes)?;
+            bytes.clear();
+            if is_complete {
+                break;
+            }
+        }
+        let digest = self.tree.settings().digest.then_some(SnapshotDigest {
+            zxid: last,
+            version: TxnDigest::VERSION,
+            digest: capture.digest(),
+        });
+        let last_zxid = Some(last);
+        writer.install(Sections { digest, last_zxid })?;
+        store.accept_loss(last, self.shown)
+    }
+}
+
+/// Why a member starts without its data.
+pub struct Damage {
+    /// What recovery has found.
+    pub error: StoreError,
+    /// See [`Salvage::description`].
+    pub description: String,
+    /// The digest of the tree that could be read.
+    pub digest: u64,
+    /// What the member needs in order to judge a leader.
+    pub remains: Remains,
+}
+
+/// The data with which a server starts.
+pub struct Loaded {
+    /// The tree. Empty if there is damage.
+    pub tree: Tree,
+    /// What recovery has read and done.
+    pub recovered: Recovered,
+    /// The last transactions.
+    pub recent: RecentHistory,
+    /// Set if the member waits for a repair.
+    pub damage: Option<Damage>,
+}
+
+impl From<(Tree, Recovered, RecentHistory)> for Loaded {
+    fn from((tree, recovered, recent): (Tree, Recovered, RecentHistory)) -> Self {
+        Self {
+            tree,
+            recovered,
+            recent,
+            damage: None,
+        }
+    }
+}
+
+/// Like [`restore`], for a member that the others can repair. With damaged files, it gets no data, and the store waits
+/// for a leader's.
+///
+/// # Errors
+/// If the disk fails, or the volume of the log may not be mounted.
+pub fn restore_or_await_repair(store: &Store, settings: Settings, count: usize) -> Result<Loaded, StoreError> {
+    let error = match restore(store, settings.clone(), count) {
+        Ok(intact) => return Ok(intact.into()),
+        Err(error) => error,
+    };
+    if let Some(path) = store.vanished_log_dir()? {
+        let data_dir = store.options().data_dir.clone();
+        return Err(StoreError::EmptyLogDirectory { path, data_dir });
+    }
+    let salvage = Salvage::after(&error, store, settings.clone())?;
+    store.await_repair(&salvage.description, salvage.shown)?;
+    Ok(Loaded {
+        tree: Tree::new(settings),
+        recovered: Recovered::default(),
+        recent: RecentHistory::new(Zxid::ZERO, count),
+        damage: Some(Damage {
+            error,
+            description: salvage.description,
+            digest: salvage.tree.digest(),
+            remains: Remains {
+                history: salvage.recent,
+                has_lost_promise: store.has_lost_promise(salvage.shown)?,
+            },
+        }),
+    })
+}
+
+/// Continues with what can be read if the files are damaged and an operator has accepted the loss. Returns
+/// [`Salvage::description`] if it did.
+///
+/// # Errors
+/// If the disk fails.
+pub fn accept_loss_if_asked(store: &Store, settings: &Settings) -> Result<Option<String>, StoreError> {
+    if !store.is_loss_accepted()? {
+        return Ok(None);
+    }
+    let Err(error) = restore(store, settings.clone(), 0) else {
+        return Ok(None);
+    };
+    let salvage = Salvage::after(&error, store, settings.clone())?;
+    let description = salvage.description.clone();
+    salvage.accept(store)?;
+    Ok(Some(description))
+}

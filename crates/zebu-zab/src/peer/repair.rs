@@ -1,0 +1,234 @@
+//! A server that takes a leader's whole tree because its own data is damaged, or because its tree is wrong.
+//!
+//! The README of this crate has the rules.
+
+use alloc::collections::BTreeMap;
+
+use super::*;
+use crate::history::NO_HISTORY;
+
+/// A server that connects first repeats its last notification, however old that is. What it sends this much later is
+/// its present state.
+const STALE_MS: u64 = 500;
+/// How long a server whose `acceptedEpoch` is above the leader's waits for the answers of all other voters. After that it
+/// connects, which makes a zebu leader begin a new epoch.
+const ANSWERS_MS: u64 = 2000;
+
+/// A rule about repairs. Real servers apply all of them; the simulator switches one off to test its checks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RepairRule {
+    /// A server that has lost its promise joins only when no other candidate can rely on that promise.
+    AwaitLostPromise,
+    /// A learner names its leader to a server without data only after it has accepted that leader's epoch.
+    AnswerAfterPromise,
+    /// A damaged server refuses a leader that lacks its committed history.
+    JudgeByRemains,
+}
+
+/// What is left of damaged data.
+#[derive(Clone, Debug)]
+pub struct Remains {
+    /// The end of the history that can be read.
+    pub history: RecentHistory,
+    /// Whether the server may have accepted a later epoch than it knows.
+    pub has_lost_promise: bool,
+}
+
+/// What a server that cannot rely on its `acceptedEpoch` knows about another voter.
+#[derive(Clone, Copy, Debug)]
+struct Witness {
+    first_heard: Millis,
+    /// Its last notification that cannot be older than this server's start.
+    latest: Option<Notification>,
+    /// Whether it was without leadership at some time since then.
+    has_stood_down: bool,
+}
+
+/// The state of a repair, if there is one.
+#[derive(Debug, Default)]
+pub(super) struct Repair {
+    remains: Option<Remains>,
+    witnesses: BTreeMap<Sid, Witness>,
+    /// Whether a leader has stayed in an epoch below this server's `acceptedEpoch`, as Java leaders do for good.
+    was_turned_away: bool,
+    /// The end of [`ANSWERS_MS`] in the present election.
+    awaits_answers_until: Option<Millis>,
+    /// The epoch whose leader has the tree that a quorum holds against this server's.
+    wants_tree_of: Option<Epoch>,
+    without: Option<RepairRule>,
+}
+
+impl Repair {
+    fn applies(&self, rule: RepairRule) -> bool {
+        self.without != Some(rule)
+    }
+
+    /// The history by which a damaged server judges a leader.
+    pub(super) fn remains(&self) -> Option<&RecentHistory> {
+        let remains = self
+            .remains
+            .as_ref()
+            .filter(|_| self.applies(RepairRule::JudgeByRemains));
+        remains.map(|remains| &remains.history)
+    }
+
+    /// Notes that the history has reached `committed`, even if less of it can be read.
+    pub(super) fn has_reached(&mut self, committed: Zxid) {
+        if let Some(remains) = self.remains.as_mut().filter(|own| own.history.last() < committed) {
+            remains.history.restart(committed);
+        }
+    }
+
+    pub(super) fn end(&mut self) {
+        self.remains = None;
+        self.witnesses.clear();
+    }
+
+    pub(super) const fn tree_replaced(&mut self) {
+        self.wants_tree_of = None;
+    }
+
+    /// Returns whether no candidate but `leader` can still rely on an earlier promise of this server.
+    fn may_join(&self, leader: Sid, mut other_voters: impl Iterator<Item = Sid>) -> bool {
+        let follows = |sid| {
+            let latest = self.witnesses.get(&sid).and_then(|witness| witness.latest);
+            // A server without data is no candidate, and two of them would wait for each other.
+            latest.is_some_and(|latest| match latest.state {
+                PeerState::Looking => latest.vote.zxid == NO_HISTORY,
+                PeerState::Following | PeerState::Leading | PeerState::Observing => latest.vote.leader == leader,
+            })
+        };
+        // The epoch of such a leader needs promises that were all given after the last one of a damaged server.
+        let has_stood_down = |witness: &Witness| witness.has_stood_down;
+        let is_new = self.remains.is_some() && self.witnesses.get(&leader).is_some_and(has_stood_down);
+        is_new || other_voters.all(follows)
+    }
+}
+
+impl Peer {
+    /// Starts this server without its damaged data. Call this before [`Peer::with_identity`].
+    #[must_use]
+    pub fn with_remains(mut self, remains: Option<Remains>) -> Self {
+        self.is_untrusted |= remains.is_some();
+        self.repair.remains = remains;
+        self
+    }
+
+    /// Injects a fault: this server does not apply `rule`.
+    #[cfg(feature = "faults")]
+    pub const fn switch_off_repair_rule(&mut self, rule: RepairRule) {
+        self.repair.without = Some(rule);
+    }
+
+    /// Reports that reloading has found the files damaged, so that the history is empty now. Ends the role.
+    pub fn found_damage(&mut self, remains: Remains, out: &mut Effects) {
+        self.step_down("this server's files are damaged", out);
+        if let Role::Settling(Some(history)) = &mut self.role {
+            history.restart(Zxid::ZERO);
+        }
+        (self.is_untrusted, self.own.current_epoch) = (true, Epoch(0));
+        self.repair.remains = Some(remains);
+        self.recall_committed();
+    }
+
+    /// Returns whether this server waits for a leader to replace its damaged data.
+    #[must_use]
+    pub const fn is_damaged(&self) -> bool {
+        self.repair.remains.is_some()
+    }
+
+    /// Returns whether this server is damaged, and may have forgotten a promise.
+    #[must_use]
+    pub fn has_lost_promise(&self) -> bool {
+        let remains = self.repair.remains.as_ref();
+        remains.is_some_and(|remains| remains.has_lost_promise) && !self.config.is_observer
+    }
+
+    /// Makes this learner connect again and take its leader's tree. It keeps its history and its vote until that tree is
+    /// on its disk.
+    pub fn ask_for_tree(&mut self, out: &mut Effects) {
+        if let Some(epoch) = self.as_learner().and_then(Learner::established) {
+            self.repair.wants_tree_of = Some(epoch);
+            self.settle("a quorum agrees on another tree than this server's", out);
+        }
+    }
+
+    /// Returns whether the next tree from the leader replaces a wrong one.
+    #[must_use]
+    pub const fn wants_tree(&self) -> bool {
+        self.repair.wants_tree_of.is_some()
+    }
+
+    /// Lets the learner ask for the tree if `message` introduces the leader whose tree it wants.
+    pub(super) fn prepare_repair(&mut self, message: &LeaderMessage<Bytes>) {
+        let (Role::Learning(learner, _), LeaderMessage::LeaderInfo { epoch, testimony, .. }) =
+            (&mut self.role, message)
+        else {
+            return;
+        };
+        if !learner.is_introduced() {
+            return;
+        }
+        self.repair.was_turned_away |= *epoch < learner.oldest_epoch(*testimony) && testimony.is_none();
+        // The tree of another leader has not been compared yet, and that leader may need this server's promise.
+        self.repair.wants_tree_of.take_if(|wanted| wanted != epoch);
+        if self.repair.wants_tree_of.is_some() {
+            learner.distrust_history();
+        }
+        let must_read_log = testimony.is_some_and(|testimony| testimony.is_established && testimony.nearest.is_none());
+        if let Some(remains) = self.repair.remains().filter(|_| must_read_log) {
+            learner.probe_log_at(remains.last());
+        }
+    }
+
+    /// Returns whether a notification may count in the election, or be answered.
+    pub(super) fn repair_admits(&mut self, from: Sid, notification: &Notification, now: Millis) -> bool {
+        // This server may be on its way to a leader that will refuse it, because it has accepted a later epoch.
+        let is_uncertain = self.as_learner().is_some_and(|learner| !learner.has_promised());
+        let is_asked_by_empty = notification.state == PeerState::Looking && notification.vote.zxid == NO_HISTORY;
+        if is_uncertain && is_asked_by_empty && self.repair.applies(RepairRule::AnswerAfterPromise) {
+            return false;
+        }
+        let is_looking = self.state() == PeerState::Looking;
+        let doubts_promise = self.is_damaged() || self.repair.was_turned_away && is_looking;
+        if !doubts_promise || self.config.is_observer || !self.repair.applies(RepairRule::AwaitLostPromise) {
+            return true;
+        }
+        if self.config.members.is_known_voter(from) {
+            let witness = self.repair.witnesses.entry(from).or_insert(Witness {
+                first_heard: now,
+                latest: None,
+                has_stood_down: false,
+            });
+            if now.since(witness.first_heard) >= STALE_MS {
+                witness.latest = Some(*notification);
+                witness.has_stood_down |= notification.state != PeerState::Leading;
+            }
+        }
+        if notification.state == PeerState::Looking || self.is_free_to_join(notification.vote.leader) {
+            return true;
+        }
+        let is_ahead = notification.vote.peer_epoch < i64::from(self.own.accepted_epoch.0);
+        let awaits_answers = is_ahead && now < *self.repair.awaits_answers_until.get_or_insert(now.plus(ANSWERS_MS));
+        !self.has_lost_promise() && !awaits_answers
+    }
+
+    /// Returns whether nobody can rely on a promise that this server would break by following `leader`.
+    pub(super) fn is_free_to_join(&self, leader: Sid) -> bool {
+        let voters = self.config.members.voters().into_iter();
+        let has_witnesses = !self.repair.witnesses.is_empty();
+        has_witnesses
+            && self
+                .repair
+                .may_join(leader, voters.filter(|sid| *sid != self.config.sid))
+    }
+
+    /// Forgets the answers of one election. This server may promise something before the next one.
+    pub(super) fn forget_answers(&mut self) {
+        self.repair.awaits_answers_until = None;
+        self.repair
+            .witnesses
+            .values_mut()
+            .for_each(|witness| witness.latest = None);
+    }
+}
