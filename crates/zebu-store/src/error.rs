@@ -292,11 +292,8 @@ fn remedy(error: &io::Error) -> &'static str {
 /// Returns whether the disk or the file system reports that stored bytes are lost: `EIO`, or Linux's `EBADMSG` and
 /// `EUCLEAN` for a wrong checksum and a corrupt structure.
 pub(crate) fn is_unreadable(error: &io::Error) -> bool {
-    match error.raw_os_error() {
-        Some(5) => true,
-        Some(74 | 117) => cfg!(target_os = "linux"),
-        _ => false,
-    }
+    let code = error.raw_os_error();
+    code == Some(5) || cfg!(target_os = "linux") && matches!(code, Some(74 | 117))
 }
 
 /// Position and kind of damage in a log.
