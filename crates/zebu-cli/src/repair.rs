@@ -67,7 +67,7 @@ impl Repair {
                 ));
             }
             remove(&RepairRequest::AcceptLoss.path(&dir))?;
-            create(&RepairRequest::FromLeader.path(&dir), &dir)?;
+            create(RepairRequest::FromLeader, &dir)?;
             return Ok(
                 "From its next start, the server does not vote until a leader has replaced its data. The other voters \
                        must be a quorum without it."
@@ -79,7 +79,10 @@ impl Repair {
                 "this is not the dataDir of a server that has run; dataLogDir will not do",
             ));
         }
-        create(&RepairRequest::AcceptLoss.path(&dir), &dir)?;
+        if damage.is_none() && is_in_use(&dir) {
+            return Err(io::Error::other("its server is running, and has found no damage"));
+        }
+        create(RepairRequest::AcceptLoss, &dir)?;
         let found = damage
             .map(|text| format!("The server has noted: {text}.\n"))
             .unwrap_or_default();
@@ -120,8 +123,15 @@ fn is_data_dir(dir: &Path) -> io::Result<bool> {
     Ok(has_epoch || has_marker || has_snapshot || !has_own_log)
 }
 
-/// Creates a durable file, and its folder, for the owner of `dir`. An existing file keeps its contents.
-fn create(path: &Path, dir: &Path) -> io::Result<()> {
+/// Returns whether a zebu server holds the lock of `dir`. A request would wait there for damage that nobody has judged.
+fn is_in_use(dir: &Path) -> bool {
+    let lock = File::open(dir.join(VERSION_DIR).join("zebu.lock"));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+}
+
+/// Creates the durable file of a request, and its folder, for the owner of `dir`.
+fn create(request: RepairRequest, dir: &Path) -> io::Result<()> {
+    let path = &request.path(dir);
     let (inner, owner) = (dir.join(VERSION_DIR), fs::metadata(dir)?);
     // Only root can give files away, and only root's would be in the server's way.
     let hand_over = |path: &Path| chown(path, Some(owner.uid()), Some(owner.gid())).unwrap_or(());
@@ -130,7 +140,11 @@ fn create(path: &Path, dir: &Path) -> io::Result<()> {
         hand_over(&inner);
     }
     match File::create_new(path) {
-        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            if request.overrules(&fs::read(path)?) {
+                File::create(path)?.sync_all()?;
+            }
+        }
         created => {
             created?.sync_all()?;
             hand_over(path);

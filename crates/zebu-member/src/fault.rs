@@ -90,6 +90,8 @@ pub enum Fault {
     StandsWithDoubtedTree,
     /// A leader has learners replace their tree without a quorum for its own.
     JudgesTreesAlone,
+    /// Trees that have contradicted an earlier leader count against others.
+    CountsDoubtedTrees,
     /// A leader stays although a quorum has another tree.
     LeadsWithWrongTree,
     /// A leader sends a tree that differs from its history's digests before any comparison.

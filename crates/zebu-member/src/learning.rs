@@ -226,6 +226,7 @@ impl<O: Outside> Member<O> {
         out.replace_tree(tree);
         let node = &mut self.node;
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
+        self.clear_tree(out);
     }
 
     // Performs an action that the replication state machine (`Peer`) has requested while this server is a follower or

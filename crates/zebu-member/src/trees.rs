@@ -52,8 +52,6 @@ struct InRole {
     learners: BTreeMap<LearnerId, (Sid, bool)>,
     comparison: Option<Comparison>,
     is_comparison_due: bool,
-    /// The servers that have got this leader's tree while it was in doubt. They are no witnesses for it.
-    copies: BTreeSet<Sid>,
     /// The learners whose tree differs from this leader's, and has no quorum.
     suspects: BTreeSet<Sid>,
     /// This learner's last answer. A leader that has never asked would not understand a report.
@@ -68,6 +66,10 @@ pub(crate) struct Trees {
     quiet_until: Millis,
     /// The number of mismatches that this learner had counted at its last report.
     reported_mismatches: u64,
+    /// The number of mismatches that `first_mismatch` takes into account.
+    counted_mismatches: u64,
+    /// See [`TreeReport::first_mismatch`]. A later equal digest does not end it: its leader may have the same fault.
+    first_mismatch: Option<Zxid>,
     /// Whether the last leader was the wrong one, so that its digests say nothing against this server.
     has_outvoted_leader: bool,
     /// Whether a leader's tree has replaced a wrong one. If the tree differs again, another copy will not help.
@@ -103,15 +105,27 @@ impl<O: Outside> Member<O> {
     /// Forgets the digests of a leader that was outvoted. Call this when a new epoch is established.
     pub(crate) fn forget_wrong_leader(&mut self, out: &mut O) {
         if core::mem::take(&mut self.trees.has_outvoted_leader) {
-            note_verdict(out, Verdict::Equal);
+            self.clear_tree(out);
         }
     }
 
-    fn own_report(&self, out: &mut O) -> TreeReport {
+    /// Forgets the mismatches so far, because the tree was confirmed or replaced.
+    pub(crate) fn clear_tree(&mut self, out: &mut O) {
+        (self.trees.counted_mismatches, self.trees.first_mismatch) = (self.node.divergences().0, None);
+        note_verdict(out, Verdict::Equal);
+    }
+
+    fn own_report(&mut self, out: &mut O) -> TreeReport {
+        let (mismatches, last) = self.node.divergences();
+        if core::mem::replace(&mut self.trees.counted_mismatches, mismatches) != mismatches {
+            let since = out.host().read(|replica, _| replica.tree().differs_since());
+            let first = [self.trees.first_mismatch, since, last.map(|last| last.zxid)];
+            self.trees.first_mismatch = first.into_iter().flatten().min();
+        }
         TreeReport {
             zxid: self.node.applied(),
             digest: out.host().read(|replica, _| replica.tree().digest()),
-            is_doubted: self.doubts_tree(out),
+            first_mismatch: self.trees.first_mismatch,
         }
     }
 
@@ -177,11 +191,7 @@ impl<O: Outside> Member<O> {
         }
         let now = out.host().mono();
         let until = *self.trees.withholds_until.get_or_insert(now.plus(WITHHOLD_MS));
-        if now < until && self.peer.could_elect(|other| other != sid) {
-            return true;
-        }
-        self.trees.role.copies.insert(sid);
-        false
+        now < until && self.peer.could_elect(|other| other != sid)
     }
 
     /// Handles a learner's answer, or its report of a difference, which has no digest.
@@ -193,47 +203,62 @@ impl<O: Outside> Member<O> {
         let comparison = role.comparison.as_mut();
         let is_answer = |own: TreeReport| own.zxid == report.zxid && own.digest != 0 && report.digest != 0;
         let Some(comparison) = comparison.filter(|comparison| is_answer(comparison.own)) else {
-            role.is_comparison_due |= report.is_doubted && report.digest == 0;
+            role.is_comparison_due |= report.digest == 0 && report.first_mismatch.is_some();
             return;
         };
         comparison.answers.insert(id, report);
         let own = comparison.own;
-        match report.digest != own.digest && !own.is_doubted {
+        let is_in_doubt = own.first_mismatch.is_some();
+        match report.digest != own.digest && !is_in_doubt {
             true => role.suspects.insert(sid),
             false => role.suspects.remove(&sid),
         };
-        let is_shared = self.has_quorum_for(report.digest) || self.has(Fault::JudgesTreesAlone);
-        if self.has_quorum_for(own.digest) || self.has(Fault::JudgesTreesAlone) {
-            if own.is_doubted {
-                note_verdict(out, Verdict::Equal);
+        if self.is_proven(own.digest) || self.has(Fault::JudgesTreesAlone) {
+            if is_in_doubt || self.doubts_tree(out) {
+                self.clear_tree(out);
             }
             self.send_verdicts(out, |answer| match answer.digest == own.digest {
-                true => answer.is_doubted.then_some(AGREED),
+                true => answer.first_mismatch.map(|_| AGREED),
                 false => Some(OUTVOTED),
             });
-        } else if is_shared {
+        } else if self.is_proven(report.digest) {
             self.send_verdicts(out, |answer| {
                 (answer.digest == report.digest).then_some(AGREED_AGAINST_LEADER)
             });
             note_verdict(out, difference(own, report.digest));
             self.make_way(out, TreeFinding::LeaderOutvoted(own.zxid), STEP_DOWN_EVERY_MS);
-        } else if own.is_doubted && report.digest != own.digest && !report.is_doubted {
+        } else if is_in_doubt && report.digest != own.digest && self.is_witness(&report) {
             // Nothing is decided, so this happens once: with three different trees, each would make way in turn.
             self.make_way(out, TreeFinding::LeaderDoubted(own.zxid), u64::MAX);
         }
     }
 
-    /// Returns whether a quorum has answered the last question with `digest`.
-    fn has_quorum_for(&self, digest: u64) -> bool {
+    /// Returns whether a tree may count against another. One that has contradicted an earlier leader may have a fault that
+    /// a damaged record has given to several servers.
+    fn is_witness(&self, report: &TreeReport) -> bool {
+        let is_of_this_leader = |first: Zxid| Some(first.epoch()) == self.peer.established();
+        report.first_mismatch.is_none_or(is_of_this_leader) || self.has(Fault::CountsDoubtedTrees)
+    }
+
+    /// Returns whether a quorum of witnesses, or every voter, has answered the last question with `digest`.
+    fn is_proven(&self, digest: u64) -> bool {
         let role = &self.trees.role;
         let Some(Comparison { own, answers, .. }) = &role.comparison else {
             return false;
         };
-        let agreeing = answers.iter().filter(|(_, answer)| answer.digest == digest);
-        let mut voters: BTreeSet<Sid> = agreeing.filter_map(|(id, _)| Some(role.learners.get(id)?.0)).collect();
-        voters.extend((own.digest == digest).then_some(self.config.sid));
+        let learners = answers
+            .iter()
+            .filter_map(|(id, answer)| Some((role.learners.get(id)?.0, answer)));
+        let agreeing = learners
+            .chain([(self.config.sid, own)])
+            .filter(|(_, report)| report.digest == digest);
+        let agreeing: BTreeMap<Sid, &TreeReport> = agreeing.collect();
         let members = self.peer.members();
-        members.all_quorums(|sid| members.is_voter(sid) && voters.contains(&sid) && !role.copies.contains(&sid))
+        // The learners of a leader in doubt may have got their trees from it.
+        let is_independent = own.digest != digest || self.is_witness(own);
+        let testifies = |sid| members.is_voter(sid) && agreeing.get(&sid).is_some_and(|report| self.is_witness(report));
+        is_independent && members.all_quorums(testifies)
+            || members.voters().iter().all(|sid| agreeing.contains_key(sid))
     }
 
     fn send_verdicts(&mut self, out: &mut O, verdict: impl Fn(&TreeReport) -> Option<Zxid>) {
@@ -272,7 +297,8 @@ impl<O: Outside> Member<O> {
             _ if self.node.role() != NodeRole::Learning => {}
             (QUESTION, _) => {
                 self.commit(out)?;
-                let answer = *self.trees.role.answer.insert(self.own_report(out));
+                let answer = self.own_report(out);
+                self.trees.role.answer = Some(answer);
                 out.send_to_leader(&LearnerMessage::Tree(answer));
             }
             (OUTVOTED, Some(answer)) => {
@@ -285,7 +311,7 @@ impl<O: Outside> Member<O> {
                 }
             }
             (_, Some(_)) => {
-                note_verdict(out, Verdict::Equal);
+                self.clear_tree(out);
                 self.trees.has_outvoted_leader = zxid == AGREED_AGAINST_LEADER;
             }
             (_, None) => out.note(Event::UnexpectedAnswer),

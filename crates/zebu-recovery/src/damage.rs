@@ -91,6 +91,8 @@ pub struct Damage {
     pub error: StoreError,
     /// See [`Salvage::description`].
     pub description: String,
+    /// The highest zxid that the files show.
+    pub shown: Zxid,
     /// The digest of the tree that could be read.
     pub digest: u64,
     /// What the member needs in order to judge a leader.
@@ -143,6 +145,7 @@ pub fn restore_or_await_repair(store: &Store, settings: Settings, count: usize) 
         damage: Some(Damage {
             error,
             description: salvage.description,
+            shown: salvage.shown,
             digest: salvage.tree.digest(),
             remains: Remains {
                 history: salvage.recent,

@@ -241,6 +241,8 @@ pub enum Bug {
     WrongLeaderStays,
     /// A member whose tree differs again after a repair is repaired again and again.
     TreeRepairedInVain,
+    /// Two trees that differ from the digests of the history outvote the one that has them.
+    DoubtedTreesOutvote,
 }
 
 impl Bug {
@@ -294,6 +296,7 @@ impl Bug {
             Self::DoubtedTreeSent => Some(Fault::SendsDoubtedTree),
             Self::TreesJudgedAlone => Some(Fault::JudgesTreesAlone),
             Self::WrongLeaderStays => Some(Fault::LeadsWithWrongTree),
+            Self::DoubtedTreesOutvote => Some(Fault::CountsDoubtedTrees),
             Self::TreeRepairedInVain => Some(Fault::RepairsInVain),
             _ => None,
         }
@@ -334,7 +337,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 103] = [
+    pub const ALL: [Self; 104] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -438,5 +441,6 @@ impl Bug {
         Self::TreesJudgedAlone,
         Self::WrongLeaderStays,
         Self::TreeRepairedInVain,
+        Self::DoubtedTreesOutvote,
     ];
 }

@@ -413,6 +413,7 @@ fn every_injectable_bug_is_covered() {
         Bug::TreesJudgedAlone,
         Bug::WrongLeaderStays,
         Bug::TreeRepairedInVain,
+        Bug::DoubtedTreesOutvote,
     ];
     assert_eq!(others, in_scenarios);
 }

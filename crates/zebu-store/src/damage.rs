@@ -28,7 +28,7 @@ use crate::store::{Shared, read_text};
 use crate::{Disk, EpochFile, Store, StoreError};
 
 /// The description of a marker that an operator has asked for.
-const REQUESTED: &str = "a repair was requested";
+pub const REPAIR_REQUESTED: &str = "a repair was requested";
 
 /// How far a repair has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Marker {
         Self {
             stage: stage.unwrap_or(Stage::Waiting),
             description: if description.is_empty() {
-                REQUESTED.to_owned()
+                REPAIR_REQUESTED.to_owned()
             } else {
                 description
             },
@@ -99,6 +99,12 @@ impl RepairRequest {
             Self::FromLeader => DAMAGED_FILE,
             Self::AcceptLoss => ACCEPT_LOSS_FILE,
         })
+    }
+
+    /// Returns whether an existing file with these contents is weaker than this request, and must be emptied.
+    #[must_use]
+    pub fn overrules(self, contents: &[u8]) -> bool {
+        self == Self::FromLeader && matches!(Marker::parse(&String::from_utf8_lossy(contents)).stage, Stage::Found(_))
     }
 }
 

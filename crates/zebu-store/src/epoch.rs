@@ -48,6 +48,13 @@ pub struct Epochs {
 /// No leader can follow this epoch, so a file that names it or a later one is damaged.
 pub(crate) const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
 
+/// Returns whether a server with the epoch `current` can have accepted `accepted`. The next leader would go beyond it, and
+/// one damaged file must not use up the epochs of the whole ensemble.
+fn is_plausible(accepted: Epoch, current: Epoch) -> bool {
+    let is_leap = accepted.0 > 1 << 30 && accepted.0.saturating_sub(current.0) > 1 << 20;
+    accepted < LAST_EPOCH && !is_leap
+}
+
 /// Temporary file that Java ZooKeeper writes and then renames to `currentEpoch`. At startup, a Java server falls back
 /// on this file if its last transaction is from a later epoch than `currentEpoch`.
 const ANNOUNCEMENT: &str = "currentEpoch.tmp";
@@ -111,7 +118,7 @@ impl Store {
         let current = found.unwrap_or_default().max(last.epoch());
         // If `acceptedEpoch` is missing, it is the current epoch, which the server must have accepted.
         let accepted = self.read_epoch(EpochFile::Accepted)?.unwrap_or(current);
-        if accepted >= LAST_EPOCH {
+        if !is_plausible(accepted, current) {
             return Err(StoreError::NotANumber { path });
         }
         // A server accepts a leader's epoch before it receives any data from that leader, so the accepted epoch must
@@ -149,7 +156,14 @@ impl Shared {
     /// Like [`Shared::read_epoch`], but a damaged file counts as missing.
     pub(crate) fn readable_epoch(&self, file: EpochFile) -> Result<Option<Epoch>, StoreError> {
         match self.read_epoch(file) {
-            Ok(epoch) => Ok(epoch.filter(|epoch| *epoch < LAST_EPOCH)),
+            Ok(Some(epoch)) => {
+                let current = match file {
+                    EpochFile::Accepted => self.readable_epoch(EpochFile::Current)?.unwrap_or_default(),
+                    EpochFile::Current => epoch,
+                };
+                Ok(Some(epoch).filter(|epoch| is_plausible(*epoch, current)))
+            }
+            Ok(None) => Ok(None),
             Err(StoreError::NotANumber { .. }) => Ok(None),
             Err(error) => Err(error),
         }

@@ -136,7 +136,9 @@ impl Shared {
 
     /// Returns the zxid that the history must reach according to the identity file.
     pub(crate) fn synced_by_identity(&self) -> Result<Option<Zxid>, StoreError> {
-        let is_believed = self.options.is_member && self.was_last_to_follow()?;
+        // Other software leaves a number in `currentEpoch`.
+        let is_left_by_other = self.readable_epoch(EpochFile::Current)?.is_some() && !self.was_last_to_follow()?;
+        let is_believed = self.options.is_member && !is_left_by_other;
         Ok(self
             .read_identity()?
             .filter(|_| is_believed)

@@ -49,7 +49,7 @@ mod snapshot;
 mod store;
 mod truncate;
 
-pub use damage::{RepairRequest, noted_damage};
+pub use damage::{REPAIR_REQUESTED, RepairRequest, noted_damage};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk, SECTOR_BYTES};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};

@@ -169,6 +169,7 @@ impl Store {
         };
         let mut earlier = whole.iter().rev().skip(1);
         let overtaken = earlier.find(|file| rules.marked == Some(file.first)).cloned();
+        let whole = self.without_covered(whole, base, rules)?;
         let mut log = LogIterator::over(self.shared().disk.clone(), whole, base, rules)?;
         recovered.last_zxid = replay(&mut log, base, sink, &mut recovered.txns, lost)?;
         recovered.log_files = log.files().len();
@@ -224,11 +225,33 @@ impl Store {
                 files.clear();
             }
             let base = recovered.snapshot.map_or(Zxid::ZERO, |snapshot| snapshot.zxid);
+            let next = files.iter().position(|file| file.first.0.saturating_sub(1) == base.0);
+            let files = self.without_covered(files.split_off(next.unwrap_or(0)), base, rules)?;
+            let covered = Some(base);
+            let rules = ReadRules { covered, ..rules };
             // `over` would open the last file first, and fail if that is the damaged one.
             let mut log = LogIterator::until(self.shared().disk.clone(), files, base, Zxid(i64::MAX), rules)?;
             replay(&mut log, base, sink, &mut 0, Vec::new()).map(|_| ())
         };
         read().or_else(|error| error.damaged_file().map(|_| ()).ok_or_else(|| error.clone()))
+    }
+
+    /// Leaves out the files before one whose header says that it continues the snapshot at `base`. Their damage costs
+    /// nothing.
+    fn without_covered(
+        &self,
+        mut files: Vec<LogFile>,
+        base: Zxid,
+        rules: ReadRules,
+    ) -> Result<Vec<LogFile>, StoreError> {
+        let Some(next) = files.iter().position(|file| file.first > base) else {
+            return Ok(files);
+        };
+        let previous = match LogFileReader::open(&*self.shared().disk, files[next].clone(), rules) {
+            Err(StoreError::Log(_)) => None,
+            reader => reader?.previous(),
+        };
+        Ok(files.split_off(if previous == Some(base) { next } else { 0 }))
     }
 
     /// Checks that the history is as long as the markers and epoch files say. `newest` is the file where it ends.

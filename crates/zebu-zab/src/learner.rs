@@ -192,7 +192,7 @@ impl Learner {
     }
 
     /// Makes the learner first claim a history that ends with `last`, without a promise, so that the leader testifies from
-    /// its log. Works once in a role.
+    /// its log. Works once, so that the next connection gets the tree.
     pub(crate) fn probe_log_at(&mut self, last: Zxid) {
         self.probe = Some(last).filter(|_| !core::mem::replace(&mut self.has_probed, true));
     }
@@ -482,6 +482,12 @@ impl Learner {
         self.wants_snapshot = true;
         self.stage = Stage::Connecting;
         out.push(LearnerEffect::Connect(self.leader).into());
+    }
+
+    /// Like [`Learner::ask_for_tree`], and allows another probe.
+    pub(crate) fn ask_again(&mut self, out: &mut Effects) {
+        self.has_probed = false;
+        self.ask_for_tree(out);
     }
 
     /// Reports that more of the leader's tree has arrived. This restarts the timeout on the leader connection, because

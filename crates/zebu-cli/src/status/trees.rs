@@ -80,7 +80,9 @@ fn compare_with(base: &Seen, list: &QuorumConfig, seen: &[Seen], verdict: &mut V
 fn remedy(wrong: &Seen, witness: &Seen, list: &QuorumConfig, seen: &[Seen]) -> String {
     let testifies = |one: &Seen| {
         let is_equal = |other| compared(one, other).map(|(_, is_equal)| is_equal);
-        is_zebu(one) && is_member(one) && is_equal(witness) == Some(true) && is_equal(wrong) != Some(true)
+        // A server that has contradicted a leader may have passed its fault on, or got it with a damaged record.
+        let is_witness = is_zebu(one) && is_member(one) && mismatches(one).unwrap_or(0) == 0;
+        is_witness && is_equal(witness) == Some(true) && is_equal(wrong) != Some(true)
     };
     let witnesses = (0..seen.len()).filter(|index| testifies(&seen[*index]));
     let sids = witnesses

@@ -157,6 +157,8 @@ fn a_member_with_a_new_disk_does_not_vote_after_zebu_repair() {
     ensemble.run(0);
     ensemble.until(&ensemble.all(), is_well);
     assert!(has_node(&ensemble, 2, "/last"));
+    let refused = zebu(&["repair", "--accept-loss"], &ensemble.folder(2));
+    assert!(text(&refused).contains("has found no damage"), "{refused:?}");
     let refused = zebu(&["repair"], ensemble.folder(2).parent().unwrap());
     assert!(
         refused.status.code() == Some(1) && text(&refused).contains("myid"),
@@ -198,6 +200,12 @@ fn an_empty_log_directory_ends_a_member_until_its_repair_is_requested() {
     for log in files(&dir, "log.") {
         fs::remove_file(log).unwrap();
     }
+    // The member has noted damage before its disk was exchanged.
+    ensemble.run(2);
+    until("it has found the damage", || {
+        dir.join("version-2/zebu.damaged").exists()
+    });
+    ensemble.kill(2);
     let settings = fs::read_to_string(&file).unwrap();
     fs::write(
         &file,

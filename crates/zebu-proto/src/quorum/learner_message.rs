@@ -35,8 +35,8 @@ pub struct TreeReport {
     pub zxid: Zxid,
     /// The tree's digest; 0 if there is none to compare.
     pub digest: u64,
-    /// Whether the digest differs from those in the transactions.
-    pub is_doubted: bool,
+    /// The first transaction whose digest this tree did not have, unless a comparison has cleared the tree since.
+    pub first_mismatch: Option<Zxid>,
 }
 
 /// A message from a follower or observer. Requests remain serialized, as bytes of type `B`.
@@ -155,7 +155,7 @@ impl<B> LearnerMessage<B> {
                 Self::Tree(TreeReport {
                     zxid: Zxid(reader.long("zxid of the tree")?),
                     digest: reader.long("digest of the tree")?.cast_unsigned(),
-                    is_doubted: reader.bool("doubt about the tree")?,
+                    first_mismatch: Some(Zxid(reader.long("first mismatch")?)).filter(|zxid| *zxid != NO_ZXID),
                 })
             }
             Some(PacketType::Ping) => Self::Ping {
@@ -243,8 +243,8 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
             }
             Self::Tree(report) => {
                 let (zxid, digest) = (report.zxid.0.to_be_bytes(), report.digest.to_be_bytes());
-                let pieces: [&[u8]; 3] = [&zxid, &digest, &[u8::from(report.is_doubted)]];
-                encode_packet(out, kind, TREE_REPORT, Some(&pieces));
+                let mismatch = report.first_mismatch.unwrap_or(NO_ZXID).0.to_be_bytes();
+                encode_packet(out, kind, TREE_REPORT, Some(&[&zxid, &digest, &mismatch]));
             }
             Self::Revalidate { session, timeout_ms } => {
                 let pieces: [&[u8]; 2] = [&session.0.to_be_bytes(), &timeout_ms.to_be_bytes()];
@@ -434,7 +434,7 @@ mod tests {
             any::<(i64, u64, bool)>().prop_map(|(zxid, digest, is_doubted)| LearnerMessage::Tree(TreeReport {
                 zxid: Zxid(zxid),
                 digest,
-                is_doubted,
+                first_mismatch: is_doubted.then_some(Zxid(1)),
             })),
             any::<i64>().prop_map(|zxid| LearnerMessage::Ack { zxid: Zxid(zxid) }),
             (any::<i64>(), prop::collection::vec(touch, 0..4)).prop_map(|(zxid, sessions)| LearnerMessage::Ping {

@@ -40,6 +40,9 @@ pub(crate) fn remedy(error: &StoreError) -> String {
                           what it can read, and keeps the old files";
     match error {
         StoreError::LogWithoutSnapshot { .. } => String::new(),
+        StoreError::AwaitsRepair { description, .. } if description == zebu_store::REPAIR_REQUESTED => {
+            ". The other voters are no quorum, so nobody can repair this server: remove that file".to_owned()
+        }
         StoreError::MissingLog { path, note } if path.parent() != note.parent() => {
             format!(". Check that the disk of dataLogDir is mounted. Only if the file is lost for good, {ACCEPT}")
         }

@@ -13,7 +13,7 @@ const LOG_TARGET: &str = "zebu_server::ensemble::repair";
 pub(super) fn begin(shared: &Shared, damage: Damage) -> Remains {
     let data = DamagedData {
         description: damage.description,
-        last: damage.remains.history.last(),
+        shown: damage.shown,
         digest: damage.digest,
         has_lost_promise: damage.remains.has_lost_promise,
     };

@@ -22,7 +22,7 @@ fn label(shared: &Shared) -> String {
     let damage = shared.ensemble.leader_stats.damage.lock();
     let (last, digest) = damage
         .as_ref()
-        .map_or((tree.last_zxid(), tree.digest()), |data| (data.last, data.digest));
+        .map_or((tree.last_zxid(), tree.digest()), |data| (data.shown, data.digest));
     format!("{sid}-{:x}-{digest:x}", last.0)
 }
 

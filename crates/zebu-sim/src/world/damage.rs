@@ -278,6 +278,12 @@ impl Ensemble {
         self.world.note_damage(index);
     }
 
+    /// Empties a server's disk, and lets it vote like a new server.
+    pub fn give_empty_disk(&mut self, index: usize) {
+        self.world.wipe(index);
+        self.world.servers[index].was_trusted = false;
+    }
+
     /// Accepts the loss of a stopped server's damaged data, as an operator would.
     pub fn accept_loss(&mut self, index: usize) {
         let server = &mut self.world.servers[index];

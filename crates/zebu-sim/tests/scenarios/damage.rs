@@ -405,6 +405,29 @@ fn the_longest_history_wins_with_a_differing_tree_but_does_not_pass_the_tree_on(
 }
 
 #[test]
+fn a_wrong_tree_and_its_copy_do_not_outvote_the_right_one() {
+    let scenario = |seed, plan| {
+        let mut ensemble = with_one_against_one(seed, plan)?;
+        ensemble.crash(1, false);
+        // Server 0 is needed for a quorum, and can only get the whole tree.
+        ensemble.snapshot(2)?;
+        ensemble.purge(2)?;
+        ensemble.give_empty_disk(0);
+        ensemble.start(0)?;
+        ensemble.run_for(12_000)?;
+        assert!(ensemble.serves(0) && !ensemble.has_right_tree(0));
+        ensemble.start(1)?;
+        for _ in 0..3 {
+            ensemble.run_for(4000)?;
+            write_on_leader(&mut ensemble, 2)?;
+        }
+        assert!(ensemble.serves(1) && ensemble.has_right_tree(1));
+        Ok(())
+    };
+    holds(plan(3), scenario, &[Bug::DoubtedTreesOutvote]);
+}
+
+#[test]
 fn a_leader_that_doubts_its_tree_does_not_send_it_before_a_comparison() {
     let scenario = |seed, plan| {
         let mut ensemble = with_one_against_one(seed, plan)?;

@@ -202,6 +202,20 @@ fn a_damaged_member_is_not_repaired_by_a_leader_that_lacks_its_history() {
 }
 
 #[test]
+fn a_damaged_member_compares_what_it_can_read_although_its_mark_is_later() {
+    for writes in [40, 700] {
+        with_seeds(|seed| {
+            let mut ensemble = set_back(seed, 1)?;
+            let newest = ensemble.file_names(0, "log.").pop().unwrap();
+            ensemble.damage(0, &newest, Harm::Cut(800));
+            write_on_leader(&mut ensemble, writes)?;
+            assert!(matches!(stays_out(&mut ensemble)?, Some(Mismatch::OtherTransaction(_))));
+            Ok(())
+        });
+    }
+}
+
+#[test]
 fn a_refusal_stands_when_the_leader_has_purged_the_evidence() {
     with_seeds(|seed| {
         let mut ensemble = set_back(seed, 0)?;

@@ -69,6 +69,8 @@ pub(crate) struct ReadRules {
     pub(crate) rejoins: bool,
     /// Whether another process may be appending to the file. The file then ends where the reader first meets the writer.
     pub(crate) is_in_use: bool,
+    /// Damage is skipped if a snapshot at this zxid has all that it can have cost.
+    pub(crate) covered: Option<Zxid>,
 }
 
 impl ReadRules {
@@ -85,6 +87,7 @@ impl ReadRules {
             marked: newest_marked(disk, dir)?,
             rejoins: false,
             is_in_use: false,
+            covered: None,
         })
     }
 }
@@ -209,7 +212,7 @@ impl LogFileReader {
             if self.end.is_none() && self.was_being_written()? {
                 self.end = Some(unfinished);
             }
-            if self.end.is_none() && !self.rejoin(offset)? {
+            if self.end.is_none() && !self.rejoin(offset)? && !self.skip_covered(offset)? {
                 self.end = Some(match self.judge(offset, whole, problem) {
                     // The later data that suggests damage may have been written during the search for it.
                     Err(_) if self.was_being_written()? => unfinished,
@@ -349,10 +352,26 @@ impl LogFileReader {
             return Ok(false);
         };
         self.skipped.push(offset..next);
-        self.buffer.clear();
-        self.buffer_offset = next;
-        self.read = 0;
+        self.continue_at(next);
         Ok(true)
+    }
+
+    /// Tries to skip the damage at `offset` as [`ReadRules::covered`] allows, and returns whether it succeeded.
+    fn skip_covered(&mut self, offset: u64) -> Result<bool, StoreError> {
+        let Some(covered) = self.rules.covered.filter(|covered| self.last < Some(*covered)) else {
+            return Ok(false);
+        };
+        let next = self
+            .next_whole_record(offset)?
+            .filter(|(_, zxid)| zxid.0.saturating_sub(1) <= covered.0);
+        let Some((next, _)) = next else { return Ok(false) };
+        self.continue_at(next);
+        Ok(true)
+    }
+
+    fn continue_at(&mut self, offset: u64) {
+        self.buffer.clear();
+        (self.buffer_offset, self.read) = (offset, 0);
     }
 
     /// Decides whether the invalid record at `offset` was caused by an interrupted write or by later damage. `whole` is

@@ -122,6 +122,7 @@ impl LogIterator {
             marked: dir.map(|dir| newest_marked(&*disk, dir)).transpose()?.flatten(),
             rejoins: true,
             is_in_use: true,
+            covered: None,
         };
         let start = files.iter().rposition(|file| file.first.0.saturating_sub(1) <= base.0);
         Ok(Self::new(disk, files[start.unwrap_or(0)..].to_vec(), base, rules))
@@ -296,7 +297,11 @@ impl LogIterator {
             offset,
             len: body.len(),
         };
-        if is_first && zxid != self.files[file].first {
+        let may_have_skipped = self
+            .rules
+            .covered
+            .is_some_and(|covered| zxid.0.saturating_sub(1) <= covered.0);
+        if is_first && zxid != self.files[file].first && !may_have_skipped {
             return Err(self.damage(found, LogProblem::Name(zxid)));
         }
         // When Java ZooKeeper cannot decode a request, it logs a failure record that reuses the previous transaction's

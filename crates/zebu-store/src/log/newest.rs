@@ -261,7 +261,10 @@ impl Shared {
         let Some(note) = ExpectedLog::parse(&text) else {
             return Ok(None);
         };
-        let is_true = self.accepted_epoch()? == Some(note.accepted);
+        // No server deletes the file, so its loss is no sign of another leader.
+        let is_true = self
+            .accepted_epoch()?
+            .is_some_and(|accepted| accepted.is_none() || accepted == note.accepted);
         Ok(is_true.then_some(note))
     }
 

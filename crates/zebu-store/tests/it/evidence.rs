@@ -5,7 +5,7 @@ use std::sync::Arc;
 use zebu_proto::{Epoch, Zxid};
 use zebu_store::{EpochFile, LogProblem, Recovered, Sections, Store, StoreError, StoreOptions};
 
-use crate::support::{Bench, RECORD_OVERHEAD, recover, txn, write_log, write_snapshot};
+use crate::support::{Bench, RECORD_OVERHEAD, Seen, recover, txn, write_log, write_snapshot};
 
 const EPOCH: i64 = 1 << 32;
 
@@ -108,6 +108,47 @@ fn an_epoch_needs_data_but_no_transaction_and_data_needs_no_epoch_files() {
         bench.remove(name);
     }
     assert!(matches!(as_member(&bench), Err(StoreError::EpochWithoutData { .. })));
+}
+
+#[test]
+fn markers_still_bind_if_the_epoch_files_are_gone() {
+    let bench = Bench::new();
+    for name in ["acceptedEpoch", "currentEpoch"] {
+        bench.put(name, b"1");
+    }
+    write_log(&bench.open(), 0, [EPOCH + 1]);
+    for name in ["log.100000001", "acceptedEpoch", "currentEpoch"] {
+        bench.remove(name);
+    }
+    assert!(matches!(as_member(&bench), Err(StoreError::MissingLog { .. })));
+}
+
+#[test]
+fn an_accepted_epoch_that_would_use_up_all_epochs_is_damage() {
+    let bench = Bench::new();
+    bench.put("acceptedEpoch", b"2147483646");
+    let error = as_member(&bench).unwrap_err();
+    assert_eq!(error.damaged_file(), Some(&*Bench::path("acceptedEpoch")));
+    assert!(bench.open().has_lost_promise(Zxid::ZERO).unwrap());
+}
+
+#[test]
+fn damage_to_transactions_that_a_snapshot_has_costs_nothing() {
+    for snapshot in [4, 5] {
+        let bench = Bench::new();
+        write_log(&bench.open(), 0, 1..=5);
+        write_log(&bench.open(), 5, 6..=8);
+        write_snapshot(&bench.open(), snapshot, 3, Sections::default());
+        bench.change("log.1", |bytes| bytes[40] ^= 1);
+        let mut seen = Seen::default();
+        bench.open().salvage(&mut seen).unwrap();
+        assert_eq!(seen.zxids(), Vec::from_iter(snapshot + 1..=8));
+        assert_eq!(
+            bench.recover().is_ok(),
+            snapshot == 5,
+            "only then is the file not needed"
+        );
+    }
 }
 
 #[test]

@@ -530,7 +530,9 @@ impl Peer {
                 };
                 belonging.leaders = (testimony.map(|testimony| testimony.identity), verdict);
                 let Verdict::Foreign(mismatch) = verdict else {
-                    return learner.is_introduced();
+                    let is_introduced = learner.is_introduced();
+                    let is_answer = testimony.is_some_and(|testimony| testimony.nearest.is_some());
+                    return !(is_answer && self.ask_about_mark(out)) && is_introduced;
                 };
                 // A winner that nobody follows may be the one with the wrong data.
                 if let Some(Testimony { identity, .. }) = testimony.filter(|testimony| testimony.is_established) {
@@ -560,6 +562,13 @@ impl Peer {
                 self.learn(out, Learner::ask_for_tree);
                 false
             }
+            // The leader's log does not reach back to the remains.
+            LeaderMessage::Snap { .. }
+                if learner.is_promised() && belonging.leaders.0.is_some() && self.repair.turn_to_mark() =>
+            {
+                self.learn(out, Learner::ask_again);
+                false
+            }
             LeaderMessage::Diff { .. } | LeaderMessage::Trunc { .. } | LeaderMessage::Snap { .. }
                 if learner.is_promised() =>
             {
@@ -568,6 +577,15 @@ impl Peer {
             }
             _ => true,
         }
+    }
+
+    /// Reconnects if a damaged server has a second question, and returns whether it has.
+    fn ask_about_mark(&mut self, out: &mut Effects) -> bool {
+        let has_question = self.repair.turn_to_mark();
+        if has_question {
+            self.learn(out, Learner::ask_again);
+        }
+        has_question
     }
 
     fn shun_leader(&mut self, now: Millis, out: &mut Effects) {

@@ -48,6 +48,10 @@ struct Witness {
 #[derive(Debug, Default)]
 pub(super) struct Repair {
     remains: Option<Remains>,
+    /// A history that ends with the last commit that a damaged server has noted, if it can read less than that.
+    mark: Option<RecentHistory>,
+    /// Whether the present leader has passed the comparison with the remains, and is now asked about `mark`.
+    is_at_mark: bool,
     witnesses: BTreeMap<Sid, Witness>,
     /// Whether a leader has stayed in an epoch below this server's `acceptedEpoch`, as Java leaders do for good.
     was_turned_away: bool,
@@ -69,18 +73,27 @@ impl Repair {
             .remains
             .as_ref()
             .filter(|_| self.applies(RepairRule::JudgeByRemains));
-        remains.map(|remains| &remains.history)
+        let history = &remains?.history;
+        let is_at_mark = self.is_at_mark || history.last() == Zxid::ZERO;
+        Some(self.mark.as_ref().filter(|_| is_at_mark).unwrap_or(history))
+    }
+
+    /// Turns from the remains to the mark. Returns whether the leader must be asked again. The remains can show that it
+    /// has other transactions, and only the mark can show that it lacks later ones.
+    pub(super) fn turn_to_mark(&mut self) -> bool {
+        let before = self.remains().map(RecentHistory::last);
+        self.is_at_mark = true;
+        before != self.remains().map(RecentHistory::last)
     }
 
     /// Notes that the history has reached `committed`, even if less of it can be read.
     pub(super) fn has_reached(&mut self, committed: Zxid) {
-        if let Some(remains) = self.remains.as_mut().filter(|own| own.history.last() < committed) {
-            remains.history.restart(committed);
-        }
+        let is_beyond = self.remains.as_ref().is_some_and(|own| own.history.last() < committed);
+        self.mark = is_beyond.then(|| RecentHistory::new(committed, 0));
     }
 
     pub(super) fn end(&mut self) {
-        self.remains = None;
+        (self.remains, self.mark) = (None, None);
         self.witnesses.clear();
     }
 
@@ -225,7 +238,7 @@ impl Peer {
 
     /// Forgets the answers of one election. This server may promise something before the next one.
     pub(super) fn forget_answers(&mut self) {
-        self.repair.awaits_answers_until = None;
+        (self.repair.awaits_answers_until, self.repair.is_at_mark) = (None, false);
         self.repair
             .witnesses
             .values_mut()

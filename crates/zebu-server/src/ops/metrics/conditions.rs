@@ -136,7 +136,10 @@ pub(crate) fn append_lines(shared: &Shared, out: &mut String) {
 /// Appends a line to the reply of a server that does not serve, for each cause that lies in its own data.
 pub(crate) fn append_data_conditions(shared: &Shared, out: &mut String) {
     let facts = Facts { shared, tree: None };
-    for condition in [other_history(&facts), damaged(&facts)].into_iter().flatten() {
+    let damage = damaged(&facts);
+    // A repair needs room.
+    let room = damage.as_ref().and_then(|_| disk(&facts));
+    for condition in [other_history(&facts), damage, room].into_iter().flatten() {
         let _ = writeln!(out, "{}: {condition}", condition.severity.name());
     }
 }

@@ -168,15 +168,15 @@ impl LeaderStats {
 pub(crate) struct DamagedData {
     /// The damaged file and what is left, in one line.
     pub(crate) description: String,
-    /// The end of the history that can be read, and the digest of its tree.
-    pub(crate) last: zebu_proto::Zxid,
+    /// The highest zxid that the files show, and the digest of the tree that can be read. They name this data.
+    pub(crate) shown: zebu_proto::Zxid,
     pub(crate) digest: u64,
     pub(crate) has_lost_promise: bool,
 }
 
 impl DamagedData {
-    pub(crate) const REMEDY: &str = "start the other servers; only if too few of them are undamaged for a quorum, run zebu \
-                                     repair --accept-loss DATADIR on the damaged one that can read the most, and restart it";
+    pub(crate) const REMEDY: &str = "keep the other voters running; only if too few of them are undamaged for a quorum, run \
+                                     zebu repair --accept-loss DATADIR on the one that can read the most, and restart it";
 }
 
 impl std::fmt::Display for DamagedData {
@@ -187,7 +187,9 @@ impl std::fmt::Display for DamagedData {
             "this server neither votes nor serves until a leader has repaired its data ({description})"
         )?;
         if self.has_lost_promise {
-            f.write_str("; without its acceptedEpoch, it also waits for all other voters or for the next election")?;
+            f.write_str(
+                "; without its acceptedEpoch, it also waits until all other voters follow, or the leader is restarted",
+            )?;
         }
         Ok(())
     }
