@@ -111,7 +111,7 @@ pub enum StoreError {
         path: PathBuf,
     },
     /// The log continues a history whose snapshot is gone.
-    #[error("{} continues a snapshot that is missing", path.display())]
+    #[error("{} continues a history, but there is no snapshot from before it. Check dataDir", path.display())]
     MissingSnapshot {
         /// Path of the oldest log file.
         path: PathBuf,
@@ -378,10 +378,10 @@ impl LogProblem {
     /// Returns the likely cause, where the problem does not name it.
     const fn hint(self) -> &'static str {
         match self {
-            Self::Name(_) => ". The name must be log.<first transaction in hex>",
             Self::Gap(_) | Self::EmptyFile => ". An earlier log file or a snapshot is missing or incomplete",
             Self::Hole => ". A copy that was made while a server wrote to the file can look like this",
-            Self::Header
+            Self::Name(_)
+            | Self::Header
             | Self::Short
             | Self::Length(_)
             | Self::Checksum

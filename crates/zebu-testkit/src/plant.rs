@@ -491,6 +491,11 @@ fn lost_event(records: &mut [Record]) -> Option<String> {
     let event = records
         .iter_mut()
         .filter(is_followed)
-        .find_map(|record| record.events.pop())?;
+        // The end of a session deletes nodes at a zxid that no client learns, so only other events must come.
+        .find_map(|record| {
+            record
+                .events
+                .pop_if(|event| event.kind != crate::client::Event::DELETED)
+        })?;
     Some(format!("{event:?} does not come"))
 }

@@ -314,10 +314,7 @@ fn trees_that_differ_since_the_last_digest_in_hash_are_found() {
     );
     check(&with_digests([1, 1, 1]), &[]);
     check(&with_digests([2, 1, 1]), &[&proven]);
-    check(
-        &with_digests([2, 1, 3]),
-        &[&unproven, "zk3:2181 differ after 0x2000000c8: no quorum"],
-    );
+    check(&with_digests([2, 1, 3]), &[&unproven, &unproven.replace("zk1", "zk3")]);
     check(
         &with_digests([1, 2, 1]),
         &["the tree of zk2:2181 differs after 0x2000000c8 from those of all others"],

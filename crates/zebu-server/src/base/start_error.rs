@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use thiserror::Error;
 use zebu_link::protection::SetupError;
-use zebu_store::StoreError;
+use zebu_store::{LogProblem, StoreError};
 
 use crate::base::exit::ExitCode;
 
@@ -40,13 +40,18 @@ pub(crate) fn remedy(error: &StoreError) -> String {
                           what it can read, and keeps the old files";
     match error {
         StoreError::LogWithoutSnapshot { .. } => String::new(),
+        StoreError::Log(damage) if matches!(damage.problem, LogProblem::Name(_)) => {
+            ". Rename the file to log.<first transaction in hex>".to_owned()
+        }
         StoreError::AwaitsRepair { description, .. } if description == zebu_store::REPAIR_REQUESTED => {
             ". The other voters are no quorum, so nobody can repair this server: remove that file".to_owned()
         }
         StoreError::MissingLog { path, note } if path.parent() != note.parent() => {
             format!(". Check that the disk of dataLogDir is mounted. Only if the file is lost for good, {ACCEPT}")
         }
-        _ if error.damaged_file().is_some() => format!(". If there is no undamaged copy to put back, {ACCEPT}"),
+        _ if error.damaged_file().is_some() => {
+            format!(". If you have the undamaged file, put it back, or restore the directory. Otherwise, {ACCEPT}")
+        }
         _ => String::new(),
     }
 }

@@ -27,10 +27,6 @@ impl Durable {
         self.last = self.last.min(to);
     }
 
-    pub(crate) const fn accepted(&self) -> Epoch {
-        self.accepted
-    }
-
     /// Records that the server knows its files to be damaged, and no longer claims their history.
     pub(crate) fn damaged(&mut self, has_lost_promise: bool) {
         let accepted = if has_lost_promise { Epoch(0) } else { self.accepted };

@@ -9,7 +9,6 @@ use zebu_member::TreeFinding;
 use zebu_recovery::TreeSink;
 use zebu_store::{Disk as _, Store, StoreOptions};
 use zebu_tree::Settings;
-use zebu_zab::OwnHistory;
 
 use super::*;
 use crate::java;
@@ -122,8 +121,8 @@ fn proven(files: &Files, intact: &Files) -> Zxid {
     noted.chain(named).max().unwrap_or_default()
 }
 
-/// Returns whether the server that has acknowledged `durable` loses nothing on `damaged`, or can see that it does.
-fn is_harmless_or_visible(intact: &SimDisk, damaged: &SimDisk, durable: Durable) -> bool {
+/// Returns whether a server loses nothing on `damaged`, or can see that it does.
+fn is_harmless_or_visible(intact: &SimDisk, damaged: &SimDisk) -> bool {
     let (before, files, last) = (files_of(intact), files_of(damaged), readable(damaged));
     let [accepted, current] = ["acceptedEpoch", "currentEpoch"].map(|name| number(&files, name));
     let current_epoch = match current {
@@ -137,19 +136,14 @@ fn is_harmless_or_visible(intact: &SimDisk, damaged: &SimDisk, durable: Durable)
     let is_contradiction = accepted_epoch < current_epoch;
     let is_visible =
         is_contradiction || [accepted, current].contains(&Number::Garbage) || last < proven(&files, &before);
-    if is_visible {
-        // A plausible number cannot show that it is too low.
-        return is_contradiction || !matches!(accepted, Number::Is(epoch) if epoch < durable.accepted());
+    // A plausible number cannot show that it is wrong.
+    let is_same = |name, epoch| number(&before, name) == Number::Is(epoch);
+    let has_promise = matches!(number(&before, "acceptedEpoch"), Number::Is(was) if was <= accepted_epoch);
+    match is_visible {
+        true => has_promise || is_contradiction || !matches!(accepted, Number::Is(_)),
+        // An older copy of a log can also bring back what was truncated.
+        false => has_promise && is_same("currentEpoch", current_epoch) && last == readable(intact),
     }
-    // An older copy of a log can bring back what was truncated, and a flipped bit can claim a later epoch.
-    let claims_more =
-        matches!((number(&before, "currentEpoch"), current), (Number::Is(was), Number::Is(is)) if is > was);
-    let own = OwnHistory {
-        accepted_epoch,
-        current_epoch,
-        last_zxid: last,
-    };
-    !claims_more && durable.lost_by(own).is_none() && last == readable(intact)
 }
 
 impl World {
@@ -181,7 +175,7 @@ impl World {
             for (name, harm) in harms.iter().cloned() {
                 harm.apply(&damaged, &name);
             }
-            if is_harmless_or_visible(&intact, &damaged, self.servers[index].durable) {
+            if is_harmless_or_visible(&intact, &damaged) {
                 self.trace(index, || format!("is damaged: {:.300}", format!("{harms:?}")));
                 self.servers[index].disk = damaged;
                 return self.note_damage(index);

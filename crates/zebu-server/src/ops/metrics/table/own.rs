@@ -113,7 +113,7 @@ pub(super) static ZEBU: &[Metric] = &[
         }),
     ),
     counter(
-        "data_repairs_count",
+        "zebu_repairs_total",
         Count,
         "Times that a leader's tree has replaced this server's damaged files or wrong tree",
         |view| view.stats.ensemble.repairs.get(),
