@@ -1,34 +1,20 @@
 //! The `zebu` command-line program.
 
-mod activity;
 mod allocator;
-mod backup;
-mod bench;
-mod check_config;
-mod date;
-mod doctor;
-mod ensemble;
-mod exit_codes;
-mod health;
-mod inspect;
-mod log;
-mod manual;
-mod options;
-mod past;
-mod pod;
-mod protection;
-mod purge;
-mod repair;
-mod scripting;
-mod serve;
-mod shell;
-mod size;
-mod status;
+mod commands;
+mod common;
+#[cfg(test)]
+mod tests;
 
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
 use clap::{Parser, Subcommand};
+
+use commands::{
+    activity, backup, bench, check_config, doctor, ensemble, health, inspect, manual, past, pod, purge, repair,
+    scripting, serve, shell, status, word,
+};
 
 /// What `--version` prints after the program's name. Scripts read the first line.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -68,7 +54,7 @@ enum Command {
     Inspect(inspect::Inspect),
     Purge(purge::Purge),
     Repair(repair::Repair),
-    Word(status::Word),
+    Word(word::Word),
     #[command(flatten)]
     Manual(manual::Command),
     #[command(subcommand, hide = true)]

@@ -1,0 +1,203 @@
+//! Commands that show who does what.
+//!
+//! zebu servers answer control requests with their statistics. Of other servers, `connections` gets the list of clients.
+
+mod connections;
+mod load;
+mod screen;
+mod top;
+mod who;
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+use std::thread;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use zebu_client::{Server, Servers};
+use zebu_proto::Secret;
+
+use crate::common::ask::Ask;
+use crate::common::control::{self, CallError};
+use crate::common::exit_codes::{Codes, Failure, INVALID_ARGUMENTS};
+use crate::common::options::AuthOptions;
+use crate::common::protection::ProtectionOptions;
+use crate::common::verdict;
+
+/// Commands that show who does what.
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    Top(top::Top),
+    Who(who::Who),
+}
+
+impl Command {
+    /// Runs the command.
+    pub(crate) fn run(self) -> ExitCode {
+        let result = match self {
+            Self::Top(top) => top.run(),
+            Self::Who(who) => who.run(),
+        };
+        let Err(failure) = result else { return ExitCode::SUCCESS };
+        eprintln!("error: {}", one_line(&failure.text));
+        ExitCode::from(failure.code)
+    }
+}
+
+/// The exit codes of `zebu top`.
+pub(crate) const TOP_CODES: &Codes = &[
+    (0, "at least one server has answered"),
+    (1, "no server has answered"),
+    INVALID_ARGUMENTS,
+];
+
+/// The exit codes of `zebu who`.
+pub(crate) const WHO_CODES: &Codes = &[
+    (0, "a session owns the node or one of its children"),
+    (1, "there is no such node or no owner, or the node cannot be read"),
+    INVALID_ARGUMENTS,
+];
+
+/// The options of both commands.
+#[derive(clap::Args)]
+struct Options {
+    /// One or more servers. The other members of their ensemble are found as by `zebu status`.
+    #[arg(
+        short,
+        long,
+        value_name = "HOST:PORT[,HOST:PORT...]",
+        default_value = "localhost:2181"
+    )]
+    server: String,
+    /// Print JSON instead of text.
+    #[arg(long)]
+    json: bool,
+    /// Admin port of Java servers that do not allow the four-letter word `cons`.
+    #[arg(long, value_name = "PORT", default_value_t = 8080)]
+    admin_port: u16,
+    /// Time limit for each answer, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    timeout: u32,
+    #[command(flatten)]
+    auth: AuthOptions,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+/// The servers of an ensemble, and how to ask them.
+struct Ensemble {
+    ask: Ask,
+    login: Option<Secret>,
+    admin_port: u16,
+    named: Servers,
+    members: Vec<Member>,
+    /// Ids of members whose client address is unknown.
+    unplaced: Vec<i64>,
+}
+
+struct Member {
+    id: Option<i64>,
+    server: Server,
+    /// Java logs a warning for each control request, so it gets none.
+    is_java: bool,
+}
+
+impl Ensemble {
+    fn find(options: &Options) -> Result<Self, Failure> {
+        let mut ensemble = Self {
+            named: Servers::parse(&options.server)?,
+            ask: Ask::with_login(&options.protection, options.timeout)?,
+            login: options.auth.digest()?,
+            admin_port: options.admin_port,
+            members: Vec::new(),
+            unplaced: Vec::new(),
+        };
+        ensemble.find_members();
+        Ok(ensemble)
+    }
+
+    /// Brings the members up to date. Keeps the known ones while none of the named servers serves.
+    fn find_members(&mut self) {
+        let (list, seen) = self.ask.discover(&self.named.servers);
+        if !self.members.is_empty() && seen.iter().all(|one| one.served.is_err()) {
+            return;
+        }
+        let members = seen.iter().enumerate().map(|(index, one)| Member {
+            id: verdict::member_of(&list, &seen, index).map(|sid| sid.0),
+            server: one.server.clone(),
+            is_java: one.served.as_ref().is_ok_and(|served| !served.version.contains("zebu")),
+        });
+        self.members = members.collect();
+        // A server that does not tell its id may also have been found in the list, under another name.
+        let addresses = |member: &Member| member.server.addresses().unwrap_or_default();
+        let identified: Vec<_> = self
+            .members
+            .iter()
+            .filter(|member| member.id.is_some())
+            .flat_map(addresses)
+            .collect();
+        self.members
+            .retain(|member| member.id.is_some() || !addresses(member).iter().any(|one| identified.contains(one)));
+        self.members.sort_by_key(|member| member.id);
+        self.members
+            .dedup_by(|one, other| one.server == other.server || (one.id.is_some() && one.id == other.id));
+        let lacks = |id: &i64| {
+            self.members.len() < list.members.len() && self.members.iter().all(|member| member.id != Some(*id))
+        };
+        self.unplaced = list.members.keys().map(|sid| sid.0).filter(lacks).collect();
+    }
+
+    fn notes(&self) -> Vec<String> {
+        let note = |id| format!("the client port of server {id} is not known; name all servers with -s");
+        self.unplaced.iter().map(note).collect()
+    }
+
+    /// Calls `ask` for all members at the same time.
+    fn each<T: Send>(&self, ask: impl Fn(&Member) -> T + Sync) -> Vec<(&Member, T)> {
+        thread::scope(|scope| {
+            let ask = &ask;
+            let threads: Vec<_> = self
+                .members
+                .iter()
+                .map(|member| scope.spawn(move || (member, ask(member))))
+                .collect();
+            threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
+        })
+    }
+
+    /// Sends a control request. Returns `None` if the member does not know such requests.
+    fn call<T: DeserializeOwned>(&self, member: &Member, mut request: Value) -> Result<Option<T>, String> {
+        if member.is_java {
+            return Ok(None);
+        }
+        if let Some(login) = &self.login {
+            request["auth"] = login.reveal().into();
+        }
+        match control::call(&self.ask, &member.server, &request) {
+            Ok(answer) => serde_json::from_value(answer).map_err(|error| format!("invalid answer: {error}")),
+            Err(CallError::Unsupported) => Ok(None),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+}
+
+/// Escapes everything with which text from a server or a client could control the terminal or forge a line.
+fn one_line(text: &str) -> String {
+    crate::common::text::visible_text(text)
+        .replace('\n', "\\n")
+        .replace('\t', "\\t")
+}
+
+/// Formats a value that may be unknown.
+fn cell(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "-".to_owned(), |value| one_line(&value.to_string()))
+}
+
+/// Prints `text` and a line break. Returns whether somebody still reads the output.
+fn print(text: &str) -> Result<bool, Failure> {
+    match writeln!(io::stdout(), "{text}") {
+        Ok(()) => Ok(true),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
+        Err(error) => Err(Failure::of_server(format!("cannot write the output: {error}"))),
+    }
+}

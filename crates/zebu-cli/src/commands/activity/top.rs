@@ -1,0 +1,99 @@
+//! `zebu top`: the busiest paths and clients of an ensemble.
+
+use std::io::{self, IsTerminal as _};
+use std::thread;
+use std::time::Duration;
+
+use super::load::Meter;
+use super::screen::{self, Order};
+use super::{Ensemble, Options, TOP_CODES, print};
+use crate::common::exit_codes::{self, Failure};
+use crate::common::options::duration;
+
+/// Keeps a mistyped interval from loading the servers.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
+/// Time between the first two readings of servers that have only counters.
+const FIRST_INTERVAL: Duration = Duration::from_secs(1);
+
+const HELP: &str = "Examples:
+  zebu top -s zk1:2181                      live; q ends it, and a, r and w change the order
+  zebu top -s zk1:2181 --sort writes --once
+  zebu top -s zk1:2181 --json | jq '.paths[0]'
+
+Rates are estimates for the last five to ten seconds. PARENT/* stands for the nodes below PARENT that have no row of their own.
+Paths are shown as far as ACLs and the servers' console.nodes permit. Java servers tell their clients, but no paths.";
+
+/// Show the busiest paths and clients of an ensemble, live.
+///
+/// Prints one report and ends if the output is not a terminal, or with --json.
+#[derive(clap::Args)]
+#[command(after_help = exit_codes::help(HELP, TOP_CODES))]
+pub(crate) struct Top {
+    /// What makes a path or a client busy.
+    #[arg(long, value_enum, default_value = "requests")]
+    sort: Order,
+    /// Time between reports, such as 500ms or 5s.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = duration)]
+    interval: Duration,
+    /// Print this many reports, one after the other; 0 for no end. With --json, each is one line.
+    #[arg(short = 'n', long, value_name = "N")]
+    count: Option<u64>,
+    /// Print one report, also on a terminal.
+    #[arg(long, conflicts_with = "count")]
+    once: bool,
+    /// Maximum number of paths, and of clients.
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    limit: usize,
+    #[command(flatten)]
+    options: Options,
+}
+
+impl Top {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let ensemble = Ensemble::find(&self.options)?;
+        if !ensemble.named.chroot.is_empty() {
+            let text = format!(
+                "the load of servers does not depend on a path; leave out {}",
+                ensemble.named.chroot
+            );
+            return Err(Failure::of_arguments(text));
+        }
+        let interval = self.interval.max(INTERVAL_MIN);
+        let mut meter = Meter::new(ensemble);
+        let mut report = meter.measure();
+        if report.servers.iter().all(|server| server.role.is_none()) {
+            return Err(Failure::of_server(format!(
+                "{}; name a running server with -s",
+                report.notes.join("; ")
+            )));
+        }
+        if meter.uses_counters() {
+            thread::sleep(interval.min(FIRST_INTERVAL));
+            report = meter.measure();
+        }
+        if self.is_live() {
+            return screen::show(meter, report, interval, self.sort, self.limit)
+                .map_err(|error| Failure::of_server(format!("cannot use the terminal: {error}; try --count 0")));
+        }
+        for number in 1.. {
+            let shown = self.sort.busiest(&report, self.limit);
+            let text = match self.options.json {
+                true => serde_json::json!(shown).to_string(),
+                false => screen::text(&shown, usize::MAX),
+            };
+            if !print(&text)? || number == self.count.unwrap_or(1) {
+                break;
+            }
+            thread::sleep(interval);
+            report = meter.measure();
+        }
+        Ok(())
+    }
+
+    fn is_live(&self) -> bool {
+        let has_screen = io::stdin().is_terminal()
+            && io::stdout().is_terminal()
+            && std::env::var_os("TERM").is_none_or(|name| name != "dumb");
+        has_screen && !self.options.json && !self.once && self.count.is_none()
+    }
+}

@@ -1,0 +1,209 @@
+//! `zebu who`: names the client that owns an ephemeral node.
+//!
+//! The node tells its session. Only the server to which the client is connected knows more, so all members are asked.
+
+use std::time::Duration;
+
+use jiff::SignedDuration;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use zebu_client::{Client, ClientConfig, ClientError, Connector, child_path};
+use zebu_proto::{ErrorCode, SessionId};
+
+use super::connections::Connection;
+use super::{Ensemble, Member, Options, WHO_CODES, cell, one_line, print};
+use crate::common::exit_codes::{self, Failure};
+use crate::common::path::{Chroot, NodePath};
+use crate::common::text::table;
+
+/// Maximum number of children that are looked at. Their sessions fit into one control request.
+const CHILDREN_MAX: usize = 100;
+/// Number of digits at the end of a sequential name.
+const SEQUENCE_DIGITS: usize = 10;
+
+const HELP: &str = "Examples:
+  zebu who /controller -s zk1:2181
+  zebu who /locks/nightly -s zk1:2181       the holder of a lock, then those who wait
+  zebu who /controller --json | jq -r '.owners[0].address'";
+
+/// Name the client that owns an ephemeral node.
+///
+/// For any other node, names the owners of its ephemeral children, in the order of their sequence numbers.
+#[derive(clap::Args)]
+#[command(after_help = exit_codes::help(HELP, WHO_CODES))]
+pub(crate) struct Who {
+    /// An ephemeral node, or the parent of ephemeral nodes.
+    path: String,
+    #[command(flatten)]
+    options: Options,
+}
+
+/// An ephemeral node with its session, and with its client if one was found.
+#[derive(Serialize)]
+struct Owner {
+    path: String,
+    session: String,
+    address: Option<String>,
+    server: Option<String>,
+    server_id: Option<i64>,
+    connected_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+}
+
+impl Who {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let path = NodePath::parse(&self.path).map_err(|error| Failure::of_arguments(error.to_string()))?;
+        let ensemble = Ensemble::find(&self.options)?;
+        let chroot = Chroot::new(ensemble.named.chroot.clone());
+        let mut notes = Vec::new();
+        let nodes = connect(&ensemble).and_then(|client| {
+            let nodes = ephemerals(&client, &chroot.full(&path), &mut notes);
+            client.close();
+            nodes
+        });
+        let nodes = nodes.map_err(|error| Failure::of_server(format!("{}: {}", self.path, explain(&error))))?;
+        if nodes.is_empty() {
+            notes.insert(
+                0,
+                format!("{} is not ephemeral and has no ephemeral children", self.path),
+            );
+            return Err(Failure::of_server(notes.join("; ")));
+        }
+        let (clients, unasked) = find_clients(
+            &ensemble,
+            &Vec::from_iter(nodes.iter().map(|(_, session)| session.as_str())),
+        );
+        let owners = Vec::from_iter(
+            nodes
+                .into_iter()
+                .map(|(path, session)| Owner::new(chroot.strip(&path), session, &clients)),
+        );
+        if owners.iter().any(|owner| owner.address.is_none()) {
+            let gone = "a session without a client ends after its timeout, unless the client connects again";
+            notes.extend(if unasked.is_empty() {
+                vec![gone.to_owned()]
+            } else {
+                unasked
+            });
+        }
+        let text = match self.options.json {
+            true => json!({ "owners": owners, "notes": notes }).to_string(),
+            false => text(&owners, &notes),
+        };
+        print(text.trim_end()).map(drop)
+    }
+}
+
+impl Owner {
+    fn new(path: &str, session: String, clients: &[(&Member, Connection)]) -> Self {
+        let own = clients
+            .iter()
+            .filter(|(_, client)| client.session.as_ref() == Some(&session));
+        // A server may still have the connection that the client has given up.
+        let found = own.min_by_key(|(_, client)| client.connected_ms);
+        Self {
+            path: path.to_owned(),
+            address: found.map(|(_, client)| client.address.clone()),
+            server: found.map(|(member, _)| member.server.to_string()),
+            server_id: found.and_then(|(member, _)| member.id),
+            connected_ms: found.and_then(|(_, client)| client.connected_ms),
+            timeout_ms: found.and_then(|(_, client)| client.timeout_ms),
+            session,
+        }
+    }
+}
+
+fn connect(ensemble: &Ensemble) -> Result<Client, ClientError> {
+    let config = ClientConfig {
+        servers: ensemble.named.servers.clone(),
+        timeout: ensemble.ask.within.max(Duration::from_secs(10)),
+        read_only: false,
+        frame_bytes_max: 64 << 20,
+        protection: ensemble.ask.protection.clone(),
+    };
+    Connector {
+        config,
+        digest: ensemble.login.clone(),
+    }
+    .connect(|_| {})
+}
+
+/// Returns the node if it is ephemeral, and otherwise its ephemeral children, each with its session.
+fn ephemerals(client: &Client, path: &str, notes: &mut Vec<String>) -> Result<Vec<(String, String)>, ClientError> {
+    let owned = |path: String, owner: i64| (owner != 0).then(|| (path, SessionId(owner).to_string()));
+    client.sync(path)?;
+    let (mut names, stat) = client.children(path, false)?;
+    let mut found = Vec::from_iter(owned(path.to_owned(), stat.ephemeral_owner));
+    if names.len() > CHILDREN_MAX {
+        notes.push(format!(
+            "only the first {CHILDREN_MAX} of {} children were looked at",
+            names.len()
+        ));
+    }
+    names.sort_unstable();
+    names.sort_by_cached_key(|name| {
+        name.get(name.len().checked_sub(SEQUENCE_DIGITS)?..)?
+            .parse::<u32>()
+            .ok()
+    });
+    for name in names.iter().take(CHILDREN_MAX) {
+        let child = child_path(path, name);
+        match client.exists(&child, false) {
+            Err(error @ ClientError::Refused(ErrorCode::NoAuth)) => notes.push(format!("{name}: {}", explain(&error))),
+            stat => found.extend(stat?.and_then(|stat| owned(child, stat.ephemeral_owner))),
+        }
+    }
+    Ok(found)
+}
+
+fn explain(error: &ClientError) -> String {
+    match error {
+        ClientError::Refused(ErrorCode::NoNode) => "the node does not exist".to_owned(),
+        ClientError::Refused(ErrorCode::NoAuth) => {
+            "its ACL does not permit reading; log in with --auth-file".to_owned()
+        }
+        error => error.to_string(),
+    }
+}
+
+/// Returns at least the connections of `sessions`, and a note for each member that has not told its connections.
+fn find_clients<'e>(ensemble: &'e Ensemble, sessions: &[&str]) -> (Vec<(&'e Member, Connection)>, Vec<String>) {
+    #[derive(Deserialize)]
+    struct Answer {
+        clients: Vec<Connection>,
+    }
+    let answers = ensemble.each(|member| {
+        match ensemble.call(member, json!({ "command": "connections", "sessions": sessions }))? {
+            Some(Answer { clients }) => Ok(clients),
+            None => ensemble.connections(member),
+        }
+    });
+    let (mut found, mut notes) = (Vec::new(), ensemble.notes());
+    for (member, answer) in answers {
+        match answer {
+            Ok(clients) => found.extend(clients.into_iter().map(|client| (member, client))),
+            Err(why) => notes.push(format!("{}: {why}", member.server)),
+        }
+    }
+    (found, notes)
+}
+
+fn text(owners: &[Owner], notes: &[String]) -> String {
+    let time = |ms: Option<u64>| {
+        cell(ms.map(|ms| format!("{:#}", SignedDuration::from_millis(ms.try_into().unwrap_or(i64::MAX)))))
+    };
+    let mut rows = vec![["CLIENT", "SESSION", "SERVER", "CONNECTED", "TIMEOUT", "PATH"].map(str::to_owned)];
+    rows.extend(owners.iter().map(|owner| {
+        [
+            cell(owner.address.as_ref()),
+            owner.session.clone(),
+            cell(owner.server.as_ref()),
+            time(owner.connected_ms.map(|ms| ms - ms % 1000)),
+            time(owner.timeout_ms),
+            one_line(&owner.path),
+        ]
+    }));
+    notes
+        .iter()
+        .fold(table(&rows), |text, note| text + "note: " + &one_line(note) + "\n")
+}

@@ -1,0 +1,91 @@
+//! `zebu backup`: saves, lists and verifies backups.
+
+mod check;
+mod save;
+
+use std::fmt::Display;
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::Subcommand;
+use jiff::tz::TimeZone;
+use serde_json::{Value, json};
+use zebu_backup::archive::Target;
+use zebu_proto::Zxid;
+
+use crate::common::date;
+use crate::common::exit_codes::{self, Codes, Failure, INVALID_ARGUMENTS};
+use crate::common::text::visible_text;
+
+pub(crate) const CODES: &Codes = &[
+    (0, "the backup is saved, or has no damage; gaps are no damage"),
+    (1, "the servers or the target cannot be used, or the backup is damaged"),
+    INVALID_ARGUMENTS,
+];
+
+fn help(examples: &str) -> String {
+    let targets = "A TARGET is a folder or s3://bucket/prefix. S3 uses AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY,\n\
+                   AWS_REGION and AWS_ENDPOINT_URL, or the files in ~/.aws.";
+    exit_codes::help(&format!("Examples:\n  {examples}\n\n{targets}"), CODES)
+}
+
+/// Commands for backups.
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    /// Saves, lists and verifies backups of zebu or Java servers.
+    #[command(subcommand, after_help = help("zebu backup save --config zoo.cfg --to /backup/zk\n  zebu backup list /backup/zk"))]
+    Backup(Action),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Action {
+    Save(save::Options),
+    /// Shows which moments can be restored, and any gap.
+    #[command(after_help = help("zebu backup list s3://backups/zk"))]
+    List(check::Options),
+    /// Loads all data of a backup, and compares its checksums and digests.
+    #[command(after_help = help("zebu backup verify s3://backups/zk"))]
+    Verify(check::Options),
+}
+
+impl Command {
+    /// Runs the command.
+    pub(crate) fn run(self) -> ExitCode {
+        let result = match self {
+            Self::Backup(Action::Save(options)) => options.save(),
+            Self::Backup(Action::List(options)) => options.list(),
+            Self::Backup(Action::Verify(options)) => options.verify(),
+        };
+        let Err(failure) = result else { return ExitCode::SUCCESS };
+        // The exit code remains if standard error is closed.
+        let _ = writeln!(io::stderr(), "error: {}", visible_text(&failure.text));
+        failure.code.into()
+    }
+}
+
+/// Parses a target. Unlike clap, the error does not repeat the text, which may contain a password.
+fn target(text: &str) -> Result<Target, Failure> {
+    Target::parse(text).map_err(|error| Failure::of_arguments(error.to_string()))
+}
+
+fn failed(error: impl Display) -> Failure {
+    Failure::of_server(error.to_string())
+}
+
+/// Prints a line. A closed pipe is no failure, so that the exit code still describes the backup.
+fn print(line: impl Display) -> Result<(), Failure> {
+    match writeln!(io::stdout(), "{line}") {
+        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
+            Err(failed(format!("cannot write the output: {error}")))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn moment(time_ms: i64, zxid: Zxid) -> String {
+    format!("{} (zxid {zxid})", date::moment(time_ms, &TimeZone::system()))
+}
+
+fn moment_json(time_ms: i64, zxid: Zxid) -> Value {
+    json!({ "zxid": zxid.to_string(), "time": date::date(time_ms, &TimeZone::UTC, "%FT%T%.3fZ") })
+}

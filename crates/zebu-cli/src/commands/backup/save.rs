@@ -1,0 +1,143 @@
+//! `zebu backup save`.
+
+use std::net::TcpListener;
+use std::path::PathBuf;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use indicatif::ProgressBar;
+use jiff::SpanRelativeTo;
+use signal_hook::consts::{SIGINT, SIGTERM};
+use signal_hook::flag;
+use tracing::level_filters::LevelFilter;
+use zebu_backup::archive::Part;
+use zebu_backup::save::{Metrics, Save};
+use zebu_server::config::Config;
+
+use super::{failed, help, moment, moment_json, print, target};
+use crate::common::exit_codes::Failure;
+use crate::common::log::Log;
+use crate::common::options::Defines;
+use crate::common::size::size;
+
+const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
+
+/// Takes a consistent copy of an ensemble or a standalone server.
+///
+/// An ensemble is read through its quorum ports, as an observer without a vote, from any machine. A standalone server is
+/// read from its data directory.
+#[derive(clap::Args)]
+#[command(after_help = help("zebu backup save --config zoo.cfg --to /backup/zk
+  zebu backup save --config zoo.cfg --to s3://backups/zk --follow --keep 30d --metrics 127.0.0.1:7001"))]
+pub(crate) struct Options {
+    /// The zoo.cfg of a server.
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+    /// A folder or s3://bucket/prefix that is empty, or has a backup of the same ensemble.
+    #[arg(long, value_name = "TARGET")]
+    to: String,
+    /// Keep storing every transaction, until SIGTERM or Ctrl-C.
+    #[arg(long)]
+    follow: bool,
+    /// How far back moments stay restorable [default: 7d with --follow, else for ever].
+    #[arg(long, value_name = "DURATION", value_parser = period)]
+    keep: Option<Duration>,
+    /// How often to store a new snapshot while the data changes.
+    #[arg(long, value_name = "DURATION", value_parser = period, default_value = "1h", requires = "follow")]
+    snapshot_every: Duration,
+    /// Serve /metrics for Prometheus at this address.
+    #[arg(long, value_name = "HOST:PORT")]
+    metrics: Option<String>,
+    /// Print the result as JSON.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    defines: Defines,
+}
+
+impl Options {
+    pub(super) fn save(self) -> Result<(), Failure> {
+        let config = Config::load_for_backup(&self.config, &self.defines.properties());
+        let mut config = config.map_err(|error| Failure::of_arguments(error.to_string()))?;
+        if !self.follow && std::env::var_os("RUST_LOG").is_none() {
+            config.log.level = Some(LevelFilter::WARN);
+        }
+        let save = Save {
+            config: Arc::new(config),
+            target: target(&self.to)?,
+            follows: self.follow,
+            keep: self.keep.or(self.follow.then_some(KEEP_WHILE_FOLLOWING)),
+            snapshot_every: self.snapshot_every,
+            stop: Arc::default(),
+            metrics: Arc::default(),
+        };
+        let log = Log::start().map_err(failed)?;
+        log.configure(&save.config.log);
+        let part = self.run(&save);
+        log.finish();
+        let part = part?;
+        let saved = moment(part.until_ms, part.last.zxid);
+        if self.json {
+            let mut result = moment_json(part.until_ms, part.last.zxid);
+            result["bytes"] = part.bytes().into();
+            result["part"] = part.name.into();
+            print(result)
+        } else if self.follow {
+            print(format_args!("the backup in {} ends at {saved}", save.target))
+        } else {
+            print(format_args!(
+                "saved {} nodes ({}) as of {saved} to {}",
+                part.nodes,
+                size(part.bytes()),
+                save.target
+            ))
+        }
+    }
+
+    fn run(&self, save: &Save) -> Result<Part, Failure> {
+        let serve = |address: &String| {
+            let served = TcpListener::bind(address).and_then(|listener| save.metrics.clone().serve(listener));
+            served.map_err(|error| failed(format!("cannot listen on {address} (--metrics HOST:PORT): {error}")))
+        };
+        let _http = self.metrics.as_ref().map(serve).transpose()?;
+        // A second signal ends the process at once, and so does the first for a single copy. The target stays sound.
+        for signal in [SIGTERM, SIGINT].into_iter().filter(|_| self.follow) {
+            flag::register_conditional_shutdown(signal, 1, save.stop.clone()).map_err(failed)?;
+            flag::register(signal, save.stop.clone()).map_err(failed)?;
+        }
+        std::thread::scope(|scope| {
+            let (_running, ended) = mpsc::channel();
+            scope.spawn(move || show_progress(&save.metrics, &ended));
+            save.run().map_err(failed)
+        })
+    }
+}
+
+/// Shows the transfers of whole trees on a terminal, until the channel is closed.
+fn show_progress(metrics: &Metrics, ended: &mpsc::Receiver<()>) {
+    let (mut bar, mut shown) = (None, (0, 0));
+    while ended.recv_timeout(Duration::from_millis(250)) == Err(mpsc::RecvTimeoutError::Timeout) {
+        let (read, written) = metrics.progress();
+        if std::mem::replace(&mut shown, (read, written)) == (read, written) {
+            bar = None;
+        } else {
+            bar.get_or_insert_with(ProgressBar::new_spinner).set_message(format!(
+                "read {}, stored {}",
+                size(read),
+                size(written)
+            ));
+        }
+    }
+}
+
+/// Parses a duration that may have days. The unit is required: `--keep 7` must not remove all but seven seconds.
+fn period(text: &str) -> Result<Duration, &'static str> {
+    let parsed = text
+        .parse()
+        .and_then(|span: jiff::Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
+    let duration = parsed
+        .ok()
+        .filter(|duration| duration.as_secs() > 0)
+        .map(|duration| duration.unsigned_abs());
+    duration.ok_or("expected a duration such as 90s, 15m, 12h, 7d or 4w")
+}

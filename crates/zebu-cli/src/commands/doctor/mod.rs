@@ -1,0 +1,234 @@
+//! `zebu doctor`: examines a server's machine, files and settings, and the running members of its ensemble.
+//!
+//! Each module examines one subject and adds its [`finding`]s. Nothing here disturbs a running server: no file is
+//! locked, and the only writes go to an unnamed temporary file.
+
+mod certificates;
+mod directory;
+mod disk;
+mod finding;
+mod machine;
+mod members;
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use zebu_client::{Server, Servers};
+use zebu_proto::Sid;
+use zebu_server::Config;
+use zebu_server::config::explain;
+
+use crate::common::ask::Ask;
+use crate::common::exit_codes;
+use crate::common::options::{Defines, ReportOptions};
+use crate::common::protection::ProtectionOptions;
+use crate::common::verdict;
+use finding::{Findings, Severity};
+use members::Members;
+
+/// Diagnose problems with a server or its ensemble, and suggest fixes.
+///
+/// Given a configuration file, checks this machine's disks, free space, data directory, certificates, clock and
+/// resource limits. Also checks the servers listed in the file. Given only addresses, checks just those servers.
+#[derive(Args)]
+#[command(arg_required_else_help = true, after_help = exit_codes::help("Examples:
+  zebu doctor /etc/zookeeper/conf/zoo.cfg       this server, and the others in its list
+  zebu doctor zk1:2181 zk2:2181 zk3:2181        only the running servers
+  zebu doctor zoo.cfg zk1:2181                  this server's files, and one running server
+  zebu doctor --quiet --json zoo.cfg            warnings and problems, for scripts
+
+A running server is not disturbed. On its disk, the time for a flush is measured for about a second with a file of 1 MiB, which is
+removed. Only the servers named here or in the file are asked, with four-letter words; for all checks they need
+4lw.commands.whitelist=srvr,mntr,conf,hash,dump. If the file has no client port for a server, the port of this server is tried.", &CODES))]
+pub(crate) struct Doctor {
+    /// A configuration file (zoo.cfg), and client addresses of servers.
+    #[arg(value_name = "FILE | HOST:PORT", required = true)]
+    subjects: Vec<String>,
+    #[command(flatten)]
+    defines: Defines,
+    #[command(flatten)]
+    report: ReportOptions,
+    /// Time limit for each answer from a server, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    timeout: u32,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+/// Exit code of the command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[repr(u8)]
+enum Outcome {
+    Healthy = 0,
+    HasProblems = 1,
+    HasWarnings = 3,
+}
+
+pub(crate) const CODES: [(u8, &str); 4] = [
+    (Outcome::Healthy as u8, "no problems were found"),
+    (Outcome::HasProblems as u8, "there are problems"),
+    exit_codes::INVALID_ARGUMENTS,
+    (Outcome::HasWarnings as u8, "only with --strict: there are warnings"),
+];
+
+impl Doctor {
+    pub(crate) fn run(&self) -> ExitCode {
+        let findings = match self.examine() {
+            Ok(findings) => findings,
+            Err(error) => {
+                // Ignore errors when writing: the exit code is still correct.
+                let _ = writeln!(io::stderr(), "error: {error}");
+                return ExitCode::from(exit_codes::INVALID_ARGUMENTS.0);
+            }
+        };
+        let text = match self.report.json {
+            true => findings.json(self.report.quiet),
+            false => findings.text(self.report.quiet),
+        };
+        let _ = io::stdout().write_all(text.as_bytes());
+        let outcome = match findings.worst() {
+            Severity::Problem => Outcome::HasProblems,
+            Severity::Warning if self.report.strict => Outcome::HasWarnings,
+            Severity::Warning | Severity::Note | Severity::Good => Outcome::Healthy,
+        };
+        ExitCode::from(outcome as u8)
+    }
+
+    fn examine(&self) -> Result<Findings, String> {
+        let (file, named) = subjects(&self.subjects)?;
+        let ask = Ask::without_login(&self.protection, self.timeout).map_err(|error| error.to_string())?;
+        let mut findings = Findings::default();
+        let config = file.and_then(|file| self.configuration(&file, &mut findings));
+        if let Some(config) = &config {
+            disk::examine(config, &mut findings);
+            directory::examine(config, &mut findings);
+            certificates::examine(config, &mut findings);
+            machine::examine(&mut findings);
+        }
+        let members = Members {
+            are_named: !named.is_empty(),
+            servers: match &config {
+                Some(config) if named.is_empty() => listed(config, ask.protection.tls.is_some()),
+                _ => named,
+            },
+            config: config.as_ref(),
+        };
+        members.examine(&ask, &mut findings);
+        Ok(findings)
+    }
+
+    /// Loads the configuration. Reports only whether it is valid, and refers the user to `zebu check-config` for the
+    /// details.
+    fn configuration(&self, file: &Path, findings: &mut Findings) -> Option<Config> {
+        let explanation = explain(Some(file), &self.defines.properties());
+        let see = format!("zebu check-config {} explains each line", file.display());
+        for error in &explanation.errors {
+            findings.problem(
+                "configuration",
+                error.to_string(),
+                &format!("a server does not start; {see}"),
+            );
+        }
+        let config = explanation.config?;
+        match zebu_server::check_files(&config) {
+            Err(error) => findings.problem(
+                "configuration",
+                error.to_string(),
+                "this prevents the server from starting",
+            ),
+            Ok(()) => findings.good(
+                "configuration",
+                format!("a server accepts the settings in {}; {see}", file.display()),
+            ),
+        }
+        if let Some(notice) = config.console_notice() {
+            // This is the default, so it does not fail `--strict`.
+            findings.note("console", notice.kind.to_string(), "");
+        }
+        Some(config)
+    }
+}
+
+/// Separates the configuration file from the server addresses. An argument is treated as a file if it names an existing
+/// file or looks like a path.
+fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), String> {
+    let mut file = None;
+    let mut servers = Vec::new();
+    for subject in subjects {
+        if subject.contains('/') || subject.ends_with(".cfg") || Path::new(subject).is_file() {
+            if file.replace(PathBuf::from(subject)).is_some() {
+                return Err(format!("{subject}: name only one configuration file"));
+            }
+            continue;
+        }
+        let named = Servers::parse(subject).map_err(|error| error.to_string())?;
+        for server in named.servers {
+            if !servers.contains(&server) {
+                servers.push(server);
+            }
+        }
+    }
+    Ok((file, servers))
+}
+
+/// Returns the client addresses to query: one for the server that `config` describes, and one for each of the other
+/// servers that it lists.
+fn listed(config: &Config, uses_tls: bool) -> Vec<Server> {
+    let membership = &config.ensemble.membership;
+    let own_id = config.server_id.filter(|_| config.is_distributed());
+    let accepts_both = config.client_tls.port_unification;
+    let own = match uses_tls {
+        true => config.secure_client.or(config.client.filter(|_| accepts_both)),
+        false => config.client,
+    };
+    let own = own.filter(|listen| listen.port != 0).map(|listen| {
+        let host = listen
+            .host
+            .map_or_else(|| "127.0.0.1".to_owned(), |host| host.to_string());
+        Server::new(&host, listen.port)
+    });
+    let known = own.as_ref().map(|own| verdict::Known {
+        sid: own_id,
+        port: own.port(),
+    });
+    let only_tls = uses_tls && !accepts_both;
+    let is_other = |sid: &Sid| config.is_distributed() && Some(*sid) != own_id;
+    let others = membership.members.keys().copied().filter(is_other);
+    let others = verdict::likely_clients(membership, others, known, only_tls);
+    own.into_iter().chain(others).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn file_and_servers_are_told_apart() {
+        let parse = |words: &[&str]| subjects(&words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>());
+        let (file, servers) = parse(&["zk1:2181,zk2", "./zoo", "zk1:2181"]).unwrap();
+        assert_eq!(file, Some(PathBuf::from("./zoo")));
+        assert_eq!(servers, [Server::new("zk1", 2181), Server::new("zk2", 2181)]);
+        assert_eq!(parse(&["missing.cfg"]).unwrap().0, Some(PathBuf::from("missing.cfg")));
+        assert!(parse(&["a.cfg", "b.cfg"]).is_err());
+        assert!(parse(&["zk1:x"]).is_err());
+    }
+
+    #[test]
+    fn servers_without_a_client_port_in_the_list_are_asked_at_the_port_of_this_server() {
+        let mut config = Config::java_defaults();
+        let list = "server.1=a:1:2;2181\nserver.2=b:1:2;0.0.0.0:2182\nserver.3=c:1:2\nserver.4=a:3:4\nserver.5=c:3:4";
+        config.ensemble.membership = zebu_proto::quorum::QuorumConfig::parse(list).unwrap();
+        config.server_id = Some(Sid(1));
+        config.client = Some(zebu_server::config::Listen { host: None, port: 2181 });
+        let at = |ports: [u16; 3]| [0, 1, 2].map(|index| Server::new(["127.0.0.1", "b", "c"][index], ports[index]));
+        assert_eq!(listed(&config, false), at([2181, 2182, 2181]));
+        assert_eq!(listed(&config, true), []);
+        config.client_tls.port_unification = true;
+        assert_eq!(listed(&config, true), at([2181, 2182, 2181]));
+        config.client_tls.port_unification = false;
+        config.secure_client = Some(zebu_server::config::Listen { host: None, port: 2281 });
+        assert_eq!(listed(&config, true), at([2281; 3]));
+    }
+}

@@ -1,0 +1,169 @@
+//! `zebu drain`.
+
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use serde_json::json;
+use zebu_client::words::Mode;
+use zebu_client::{Server, Servers};
+
+use super::operator::{Done, Halt, Operator, Options};
+use super::survey::{State, Survey};
+use super::{CODES, leader};
+use crate::common::exit_codes::{self, Failure};
+use crate::common::options::duration;
+
+/// After drains have collided, each waits this long for each unit of its server's id, so that one of them comes first.
+const STAGGER: Duration = Duration::from_millis(50);
+
+/// Move a server's clients to the other members, so that it can be stopped.
+///
+/// The server becomes unready, accepts no sessions, gives up the leadership, and closes its connections one by one. It
+/// continues to vote. This lasts until --undo or a restart. Needs the same permission as move-leader.
+#[derive(Args)]
+#[command(mut_arg("servers", |arg| arg.value_name("HOST:PORT").help("Client port of the server to drain")))]
+#[command(after_help = exit_codes::help("Examples:
+  zebu drain --auth-file super.txt              the server on this machine; the file has super:PASSWORD
+  zebu drain -s zk2:2181 --over 1m              slowly, with the login in ZEBU_AUTH
+  zebu drain -s zk2:2181 --undo                 accept clients again", &CODES))]
+pub(crate) struct Drain {
+    /// Spread the disconnections over this time, such as 30s or 2m.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration)]
+    over: Duration,
+    /// Make the server ready again. Clients that have left stay where they are.
+    #[arg(long, conflicts_with_all = ["over", "force"])]
+    undo: bool,
+    /// Drain even if the other servers are no quorum, or none of them can lead.
+    #[arg(long)]
+    force: bool,
+    /// Client ports of the other members. Needed only if their list lacks them, and some run Java or an earlier zebu.
+    #[arg(long, value_name = "HOST:PORT[,HOST:PORT...]")]
+    others: Option<String>,
+    #[command(flatten)]
+    pub(super) options: Options,
+}
+
+impl Drain {
+    pub(super) fn run(&self, operator: &mut Operator) -> Result<Done, Failure> {
+        let [server] = &operator.named[..] else {
+            return Err(Failure::of_arguments("name exactly one server to drain".to_owned()));
+        };
+        let server = &server.clone();
+        if let Some(others) = &self.others {
+            operator.named.extend(Servers::parse(others)?.servers);
+        }
+        let operator = &*operator;
+        let (survey, before) = operator.until(|| {
+            let survey = Survey::take(operator, None);
+            let before = self.check(&survey)?;
+            self.send(operator, server, &survey, &before)?;
+            Ok((survey, before))
+        })?;
+        let changed = before.draining == self.undo;
+        let mut json = json!({"server": server.to_string(), "changed": changed, "draining": !self.undo});
+        if self.undo {
+            let state = if changed {
+                "accepts clients again"
+            } else {
+                "was not draining"
+            };
+            let text = format!("{server} {state}");
+            return Ok(Done { text, json });
+        }
+        let mut text = format!("{server} is drained; clients moved: {}", before.clients);
+        json["clients_moved"] = before.clients.into();
+        let mut loss = None;
+        match survey.found[0]
+            .sid
+            .map_or(Ok(None), |sid| leader::move_away(operator, &survey, sid))
+        {
+            Ok(None) => {}
+            Ok(Some(moved)) => {
+                text = format!("server {} leads now\n{text}", moved.leader);
+                json["leader"] = moved.leader.0.into();
+                loss = moved.loss();
+            }
+            Err(failure) if self.force => operator.note(&format!("the leadership has not moved: {}", failure.text)),
+            Err(failure) => {
+                let text = format!(
+                    "{server} is draining, but the leadership has not moved: {}",
+                    failure.text
+                );
+                return Err(Failure::of_server(text));
+            }
+        }
+        operator.within(self.over + operator.timeout, || match State::of(operator, server)? {
+            State { draining: false, .. } => Err(Halt::Refused("the drain was undone meanwhile".to_owned())),
+            State { clients: 0, .. } => Ok(()),
+            State { clients, .. } => Err(Halt::NotYet(format!("{server} is draining; clients left: {clients}"))),
+        })?;
+        match loss {
+            Some(loss) if !self.force => return Err(Failure::of_server(format!("{server} is drained, and {loss}"))),
+            Some(loss) => operator.note(&loss),
+            None => {}
+        }
+        Ok(Done { text, json })
+    }
+
+    /// Begins or ends the drain.
+    ///
+    /// The survey is already old, and other drains may have begun since. The leader knows, and the server asks it. Where
+    /// that is not possible, the drain begins, and is undone unless a second survey still finds a quorum: of drains at the
+    /// same time, the later one then sees the earlier one.
+    fn send(&self, operator: &Operator, server: &Server, survey: &Survey, before: &State) -> Result<(), Halt> {
+        let undo = || {
+            operator
+                .call(server, json!({"command": "drain", "undo": true}))
+                .map(drop)
+        };
+        if self.undo {
+            return undo();
+        }
+        let sid = survey.found[0].sid;
+        let needs_quorum = !self.force && sid.is_some_and(|sid| survey.list.is_participant(sid));
+        let must_check = needs_quorum && !survey.has_seen_quorum(sid);
+        let mut request = json!({"command": "drain", "over_ms": self.over.as_millis()});
+        if before.asks_to_drain() {
+            request["force"] = self.force.into();
+            request["must_check"] = must_check.into();
+        } else if must_check {
+            return Err(Halt::Refused(format!(
+                "{server} runs an earlier zebu, and does not know which servers are draining; name the client ports of the other members with --others, or use --force"
+            )));
+        }
+        let is_checked = operator.call(server, request)?["checked"] == true;
+        if !needs_quorum || is_checked {
+            return Ok(());
+        }
+        let after = Survey::take(operator, None);
+        let lack = match after.check_quorum(&survey.list, sid) {
+            Ok(()) if after.has_seen_quorum(sid) => return Ok(()),
+            Ok(()) => Halt::Down("this would cost the quorum: too few of the other voters answer".to_owned()),
+            Err(lack) => lack,
+        };
+        if !before.draining {
+            undo()?;
+            thread::sleep(STAGGER * sid.map_or(0, |sid| (sid.0.unsigned_abs() % 8) as u32));
+        }
+        Err(lack)
+    }
+
+    /// Returns the state of the server, if the ensemble can do without it.
+    fn check(&self, survey: &Survey) -> Result<State, Halt> {
+        let own = &survey.found[0];
+        let state = own.state.clone().ok_or_else(|| own.trouble())?;
+        if self.undo || self.force {
+            return Ok(state);
+        }
+        if own.mode() == Some(Mode::Standalone) {
+            let text = "the server is standalone, so its clients have no other; --force drains it anyway";
+            return Err(Halt::Refused(text.to_owned()));
+        }
+        // A server that withholds its list also refuses the drain, and says which login it needs.
+        if own.sid.is_some_and(|sid| survey.list.is_participant(sid)) {
+            survey.check_quorum(&survey.list, own.sid)?;
+        }
+        Ok(state)
+    }
+}

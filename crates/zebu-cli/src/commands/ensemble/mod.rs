@@ -1,0 +1,60 @@
+//! Commands that change a running ensemble: `move-leader`, `drain` and `member`.
+//!
+//! Each takes a `survey` of the servers, refuses a step that the ensemble cannot afford, asks for the step, and waits
+//! for its effect. All can be repeated: what is already so is a success. They use only client ports.
+
+mod drain;
+mod leader;
+mod member;
+mod operator;
+mod survey;
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use serde_json::json;
+
+use self::operator::{Done, Operator, Options};
+use crate::common::control;
+use crate::common::exit_codes::{self, Failure};
+
+/// The exit codes of `zebu move-leader`, `zebu drain` and `zebu member`.
+pub(crate) const CODES: [(u8, &str); 3] = [
+    (0, "done, or it was already so"),
+    (
+        1,
+        "refused, not finished in time, or clients lost their connections; the message says which",
+    ),
+    exit_codes::INVALID_ARGUMENTS,
+];
+
+/// Commands that change a running ensemble.
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    MoveLeader(leader::MoveLeader),
+    Drain(drain::Drain),
+    Member(member::Members),
+}
+
+impl Command {
+    /// Runs the command.
+    pub(crate) fn run(self) -> ExitCode {
+        match &self {
+            Self::MoveLeader(command) => report(&command.options, |operator| command.run(operator)),
+            Self::Drain(command) => report(&command.options, |operator| command.run(operator)),
+            Self::Member(command) => report(&command.options, |operator| command.run(operator)),
+        }
+    }
+}
+
+/// Does the work, and prints its result. A closed pipe does not change the exit code.
+fn report(options: &Options, work: impl FnOnce(&mut Operator) -> Result<Done, Failure>) -> ExitCode {
+    let result = Operator::new(options).and_then(|mut operator| work(&mut operator));
+    let _ = match (&result, options.json) {
+        (Ok(done), true) => writeln!(io::stdout(), "{:#}", done.json),
+        (Ok(done), false) => writeln!(io::stdout(), "{}", control::printable(done.text.trim_end())),
+        (Err(failure), true) => writeln!(io::stderr(), "{}", json!({"error": failure.text})),
+        (Err(failure), false) => writeln!(io::stderr(), "error: {}", control::printable(&failure.text)),
+    };
+    result.map_or_else(|failure| failure.code.into(), |_| ExitCode::SUCCESS)
+}

@@ -1,0 +1,173 @@
+//! What the commands share: their options, the login, and waiting.
+
+use std::io::{self, Write as _};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use serde_json::Value;
+use zebu_client::{Server, Servers};
+use zebu_proto::Secret;
+
+use crate::common::ask::Ask;
+use crate::common::control::{self, CallError};
+use crate::common::exit_codes::Failure;
+use crate::common::options::AuthOptions;
+use crate::common::protection::ProtectionOptions;
+
+/// Time limit for one answer, in milliseconds.
+const ANSWER_MS: u32 = 3000;
+/// A missing server or leader counts only after this time, which is enough for an election.
+const GRACE: Duration = Duration::from_secs(1);
+/// The pause between two attempts doubles from the first of these times to the second.
+const PAUSES: (Duration, Duration) = (Duration::from_millis(20), Duration::from_millis(500));
+/// Least time between two lines that say what a command waits for.
+const NOTE_EVERY: Duration = Duration::from_secs(3);
+
+pub(super) const LOGIN_HINT: &str = "put USER:PASSWORD into a file for --auth-file, or into the variable ZEBU_AUTH";
+
+#[derive(Args)]
+pub(super) struct Options {
+    /// Client port of a member. Name all members if their ports differ and are not in their list.
+    #[arg(
+        short,
+        long = "server",
+        value_name = "HOST:PORT[,HOST:PORT...]",
+        default_value = "localhost:2181"
+    )]
+    servers: String,
+    #[command(flatten)]
+    auth: AuthOptions,
+    /// Wait for servers that are down or not started yet, instead of refusing.
+    #[arg(long)]
+    wait: bool,
+    /// Time limit for each wait, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..))]
+    timeout: u32,
+    /// Print one JSON document. An error is printed as JSON on standard error.
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+/// The result of a command, in both forms.
+pub(super) struct Done {
+    pub(super) text: String,
+    pub(super) json: Value,
+}
+
+/// Why an attempt has not succeeded.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Halt {
+    /// The reason passes by itself.
+    NotYet(String),
+    /// Servers are missing. The command waits for them only with `--wait`.
+    Down(String),
+    /// Waiting does not help.
+    Refused(String),
+}
+
+impl Halt {
+    /// After a change, servers are expected to be missing for a while.
+    pub(super) fn after_change(self) -> Self {
+        match self {
+            Self::Down(text) => Self::NotYet(text),
+            Self::NotYet(_) | Self::Refused(_) => self,
+        }
+    }
+}
+
+/// Talks to the servers on behalf of the user.
+pub(super) struct Operator {
+    pub(super) ask: Ask,
+    /// The servers on the command line. There is at least one.
+    pub(super) named: Vec<Server>,
+    /// `USER:PASSWORD`.
+    pub(super) auth: Option<Secret>,
+    pub(super) timeout: Duration,
+    waits: bool,
+    is_quiet: bool,
+}
+
+impl Operator {
+    pub(super) fn new(options: &Options) -> Result<Self, Failure> {
+        Ok(Self {
+            // The members do not depend on the chroot of a connect string.
+            named: Servers::parse(&options.servers)?.servers,
+            auth: options.auth.digest()?,
+            ask: Ask::with_login(&options.protection, ANSWER_MS.min(options.timeout))?,
+            timeout: Duration::from_millis(options.timeout.into()),
+            waits: options.wait,
+            is_quiet: options.json,
+        })
+    }
+
+    /// Sends a control request with the user's login.
+    pub(super) fn call(&self, server: &Server, request: Value) -> Result<Value, Halt> {
+        self.call_by(control::call_with_login, server, request)
+    }
+
+    /// Like [`Self::call`], but without SASL, whose logins are too costly for a request that is repeated often.
+    pub(super) fn poll(&self, server: &Server, request: Value) -> Result<Value, Halt> {
+        self.call_by(control::call, server, request)
+    }
+
+    fn call_by(
+        &self,
+        call: fn(&Ask, &Server, &Value) -> Result<Value, CallError>,
+        server: &Server,
+        mut request: Value,
+    ) -> Result<Value, Halt> {
+        request["auth"] = self.auth.as_ref().map(Secret::reveal).into();
+        call(&self.ask, server, &request).map_err(|error| {
+            let text = format!("{server}: {error}");
+            match error {
+                CallError::Refused { status: 401, .. } => Halt::Refused(format!("{text}; {LOGIN_HINT}")),
+                CallError::Refused { status: 409, .. } | CallError::Silent(_) => Halt::Down(text),
+                CallError::Refused { .. } | CallError::Unsupported => Halt::Refused(text),
+            }
+        })
+    }
+
+    /// Repeats an attempt until it succeeds, is refused, or the time limit has passed.
+    pub(super) fn until<T>(&self, attempt: impl FnMut() -> Result<T, Halt>) -> Result<T, Failure> {
+        self.within(self.timeout, attempt)
+    }
+
+    /// Like [`Self::until`], with another time limit.
+    pub(super) fn within<T>(
+        &self,
+        limit: Duration,
+        mut attempt: impl FnMut() -> Result<T, Halt>,
+    ) -> Result<T, Failure> {
+        let begun = Instant::now();
+        let (mut pause, mut noted_at, mut noted) = (PAUSES.0, begun, String::new());
+        loop {
+            let reason = match attempt() {
+                Ok(done) => return Ok(done),
+                Err(Halt::NotYet(reason)) => reason,
+                Err(Halt::Down(reason)) if self.waits || begun.elapsed() < GRACE => reason,
+                Err(Halt::Down(reason) | Halt::Refused(reason)) => return Err(Failure::of_server(reason)),
+            };
+            if begun.elapsed() >= limit {
+                let text = format!("not finished after {} ms (--timeout): {reason}", limit.as_millis());
+                return Err(Failure::of_server(text));
+            }
+            if noted_at.elapsed() >= NOTE_EVERY && reason != noted {
+                // The advice after the semicolon is for a command that has failed.
+                self.note(&format!("waiting: {}", reason.split("; ").next().unwrap_or_default()));
+                (noted_at, noted) = (Instant::now(), reason);
+            }
+            thread::sleep(pause);
+            pause = PAUSES.1.min(2 * pause);
+        }
+    }
+
+    /// Tells the user something that is not part of the result.
+    pub(super) fn note(&self, text: &str) {
+        if !self.is_quiet {
+            let _ = writeln!(io::stderr(), "{}", control::printable(text));
+        }
+    }
+}

@@ -1,0 +1,306 @@
+//! `zebu history`: who changed a node, when, and to what.
+
+use std::collections::HashMap;
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::ops::ControlFlow;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use clap::Args;
+use indicatif::ProgressDrawTarget;
+use serde_json::{Value as Json, json};
+use zebu_backup::past::{Change, ChangeKind, Listed, Query, Warning};
+use zebu_proto::{AclList, Owner, SessionId, Value, WallMillis, Zxid};
+
+use super::printed;
+use crate::common::acl::letters;
+use crate::common::date;
+use crate::common::exit_codes::{self, Failure};
+use crate::common::source::{SourceOptions, failed, local, note, parse_path, rfc_3339};
+use crate::common::text::one_line;
+
+/// Number of bytes of a value that are shown without `--full`.
+const SHOWN_BYTES: usize = 200;
+/// A session's deletes count as one `deleteall` while they follow each other within this time.
+const DELETE_PAUSE_MS_MAX: u64 = 10_000;
+
+/// List the changes of a node and of everything below it.
+///
+/// Each line has the time, the zxid, the session, what happened, the path and the new value, oldest first. The list
+/// reaches as far back as the source's logs.
+#[derive(Args)]
+#[command(after_help = exit_codes::help("Examples:
+  zebu history --from /var/lib/zookeeper /app/config
+  zebu history --from s3://backups/zk --since '2h ago' /app
+  zebu history --from /backup --json /app | jq '.changes[] | select(.action == \"delete\")'", &CODES))]
+pub(crate) struct History {
+    #[command(flatten)]
+    source: SourceOptions,
+    /// The node.
+    #[arg(value_parser = parse_path)]
+    path: String,
+    /// Leave out the nodes below it.
+    #[arg(long)]
+    node_only: bool,
+    /// Leave out changes before this time: '2026-01-31 14:05' in local time, RFC 3339, or '10m ago'.
+    #[arg(long, value_name = "T", value_parser = date::parse)]
+    since: Option<WallMillis>,
+    /// Leave out changes after this time.
+    #[arg(long, value_name = "T", value_parser = date::parse)]
+    until: Option<WallMillis>,
+    /// Do not shorten long values.
+    #[arg(long)]
+    full: bool,
+    /// Print one JSON document, with whole values.
+    #[arg(long)]
+    pub(super) json: bool,
+}
+
+pub(crate) const CODES: [(u8, &str); 3] = [
+    (0, "all changes in the source were listed, which may be none"),
+    (1, "the source, or a part of it, cannot be read"),
+    exit_codes::INVALID_ARGUMENTS,
+];
+
+impl History {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        let query = Query {
+            path: self.path.clone(),
+            has_descendants: !self.node_only,
+            times: self.since.unwrap_or(WallMillis(i64::MIN))..=self.until.unwrap_or(WallMillis(i64::MAX)),
+        };
+        if query.times.is_empty() {
+            return Err(Failure::of_arguments("--since is later than --until".into()));
+        }
+        let reading = self.source.open()?;
+        let is_terminal = io::stdout().is_terminal();
+        let mut out = BufWriter::new(io::stdout().lock());
+        let mut seen = Seen::default();
+        if self.json && is_terminal {
+            // The document's lines end late, so the progress would be drawn into them.
+            reading.bar.set_draw_target(ProgressDrawTarget::hidden());
+        }
+        if self.json {
+            printed(write!(out, "{{\"changes\":["))?;
+        }
+        let stopped = reading.source.history(&query, |listed| {
+            let shares_screen = is_terminal || matches!(listed, Listed::Warning(_));
+            let result = match shares_screen {
+                true => reading
+                    .bar
+                    .suspend(|| self.print(listed, &mut seen, &mut out).and_then(|()| out.flush())),
+                false => self.print(listed, &mut seen, &mut out),
+            };
+            result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
+        });
+        reading.bar.finish_and_clear();
+        printed(
+            stopped
+                .break_value()
+                .map_or_else(|| self.conclude(&seen, &mut out), Err),
+        )?;
+        match seen.warnings.iter().any(Warning::is_damage) {
+            true => Err(failed(
+                "the list is incomplete, because a part of the source cannot be read",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    fn print(&self, listed: Listed<'_>, seen: &mut Seen, out: &mut dyn Write) -> io::Result<()> {
+        match listed {
+            Listed::Start(header) => seen.start = Some((header.zxid, header.time)),
+            Listed::Warning(warning) => {
+                if !self.json {
+                    out.flush()?;
+                    note(format_args!("warning: {warning}"));
+                }
+                seen.warnings.push(warning);
+            }
+            Listed::Change(change) => {
+                match self.json {
+                    true => write!(
+                        out,
+                        "{}\n{}",
+                        if seen.changes == 0 { "" } else { "," },
+                        document(&change)
+                    )?,
+                    false => writeln!(out, "{}", one_line(&self.line(&change)))?,
+                }
+                seen.add(&change, &self.path);
+            }
+        }
+        Ok(())
+    }
+
+    fn conclude(&self, seen: &Seen, out: &mut dyn Write) -> io::Result<()> {
+        let undo = seen.before_deletion.filter(|_| !self.node_only);
+        if self.json {
+            let start = json!(
+                seen.start
+                    .map(|(zxid, time)| json!({ "zxid": zxid.to_string(), "time": rfc_3339(time) }))
+            );
+            let warnings: Json = seen.warnings.iter().map(ToString::to_string).collect();
+            let undo = json!(undo.map(|zxid| zxid.to_string()));
+            writeln!(
+                out,
+                "\n],\"searchedFrom\":{start},\"beforeDeletion\":{undo},\"warnings\":{warnings}}}"
+            )?;
+            return out.flush();
+        }
+        out.flush()?;
+        match seen.start {
+            Some((zxid, time)) => note(format_args!(
+                "Changes: {}. The log was searched from {} (zxid {zxid}).",
+                seen.changes,
+                local(time)
+            )),
+            None => {
+                note("The source has no transactions to search. `zebu shell --from` shows the nodes in a snapshot.")
+            }
+        }
+        if let Some(zxid) = undo {
+            let logs = self
+                .source
+                .from_log_dir
+                .as_ref()
+                .map(|dir| format!(" --from-log-dir {}", quoted(&dir.to_string_lossy())));
+            let (from, logs, path) = (quoted(&self.source.from), logs.unwrap_or_default(), quoted(&self.path));
+            note(format_args!(
+                "To undo the last deletion: zebu restore --from {from}{logs} --zxid {zxid} --path {path} -s SERVER"
+            ));
+        }
+        Ok(())
+    }
+
+    fn line(&self, change: &Change<'_>) -> String {
+        let details = match change.kind {
+            ChangeKind::Created(data, _, Owner::None) => format!("  {}", self.value(data)),
+            ChangeKind::Created(data, _, owner) => format!("  {} ({})", self.value(data), mode(owner)),
+            ChangeKind::Data(data, version) => format!("  {} (version {version})", self.value(data)),
+            ChangeKind::Acl(list, _) => format!("  {}", acl(list).join(",")),
+            ChangeKind::Deleted => String::new(),
+            ChangeKind::SessionEnded => "  (session ended)".into(),
+            ChangeKind::Expired => "  (expired)".into(),
+        };
+        let Change { header, path, kind } = change;
+        format!(
+            "{}  {}  session {}  {:<6}  {path}{details}",
+            local(header.time),
+            header.zxid,
+            header.session,
+            action(*kind)
+        )
+    }
+
+    fn value(&self, value: &Value) -> String {
+        let Some(bytes) = value.as_option() else {
+            return "null".into();
+        };
+        let len = if self.full {
+            bytes.len()
+        } else {
+            bytes.len().min(SHOWN_BYTES)
+        };
+        let chunks = bytes[..len].utf8_chunks();
+        let text: String = chunks
+            .map(|chunk| format!("{}{}", chunk.valid(), chunk.invalid().escape_ascii()))
+            .collect();
+        match len < bytes.len() {
+            true => format!("'{text}'... ({} bytes)", bytes.len()),
+            false => format!("'{text}'"),
+        }
+    }
+}
+
+/// What the list has had so far.
+#[derive(Default)]
+struct Seen {
+    start: Option<(Zxid, WallMillis)>,
+    changes: u64,
+    warnings: Vec<Warning>,
+    /// For each session whose last changes were deletes: the moment before the first, and the time of the last.
+    deleting: HashMap<SessionId, (Zxid, WallMillis)>,
+    /// The moment before a client last began to delete the whole subtree.
+    before_deletion: Option<Zxid>,
+}
+
+impl Seen {
+    fn add(&mut self, change: &Change<'_>, top: &str) {
+        self.changes += 1;
+        let (session, time) = (change.header.session, change.header.time);
+        let run = self.deleting.remove(&session);
+        if let ChangeKind::Deleted = change.kind {
+            let run = run.filter(|(_, last)| last.0.abs_diff(time.0) <= DELETE_PAUSE_MS_MAX);
+            let before = run.map_or(change.before(), |(before, _)| before);
+            if change.path == top {
+                self.before_deletion = Some(before);
+            } else {
+                self.deleting.insert(session, (before, time));
+            }
+        }
+    }
+}
+
+fn document(change: &Change<'_>) -> Json {
+    let mut entry = json!({
+        "time": rfc_3339(change.header.time),
+        "zxid": change.header.zxid.to_string(),
+        "before": change.before().to_string(),
+        "session": change.header.session.to_string(),
+        "action": action(change.kind),
+        "path": change.path,
+    });
+    if let ChangeKind::Created(data, ..) | ChangeKind::Data(data, _) = change.kind {
+        match data.as_option().map(str::from_utf8).transpose() {
+            Ok(text) => entry["data"] = json!(text),
+            Err(_) => entry["dataBase64"] = json!(BASE64.encode(data)),
+        }
+    }
+    if let ChangeKind::Created(_, list, _) | ChangeKind::Acl(list, _) = change.kind {
+        entry["acl"] = json!(acl(list));
+    }
+    match change.kind {
+        ChangeKind::Created(.., owner) => entry["mode"] = json!(mode(owner)),
+        ChangeKind::Data(_, version) => entry["version"] = json!(version),
+        ChangeKind::Acl(_, version) => entry["aversion"] = json!(version),
+        ChangeKind::Deleted => entry["cause"] = json!("client"),
+        ChangeKind::SessionEnded => entry["cause"] = json!("sessionEnded"),
+        ChangeKind::Expired => entry["cause"] = json!("expired"),
+    }
+    entry
+}
+
+/// Returns the name of the shell's command that makes such a change.
+const fn action(kind: ChangeKind<'_>) -> &'static str {
+    match kind {
+        ChangeKind::Created(..) => "create",
+        ChangeKind::Data(..) => "set",
+        ChangeKind::Acl(..) => "setAcl",
+        ChangeKind::Deleted | ChangeKind::SessionEnded | ChangeKind::Expired => "delete",
+    }
+}
+
+const fn mode(owner: Owner) -> &'static str {
+    match owner {
+        Owner::None => "persistent",
+        Owner::Session(_) => "ephemeral",
+        Owner::Container => "container",
+        Owner::Ttl(_) => "ttl",
+    }
+}
+
+fn acl(list: &AclList) -> Vec<String> {
+    list.to_vec()
+        .iter()
+        .map(|entry| format!("{}:{}:{}", entry.id.scheme, entry.id.id, letters(entry.perms)))
+        .collect()
+}
+
+/// Makes `text` one word of a POSIX shell.
+fn quoted(text: &str) -> String {
+    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c)) {
+        true => text.into(),
+        false => format!("'{}'", text.replace('\'', r"'\''")),
+    }
+}

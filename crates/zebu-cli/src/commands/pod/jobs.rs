@@ -1,0 +1,194 @@
+//! The chart's hooks. They compare the release with the running ensemble, so they also work in a rollback, and with
+//! tools that render the chart without a cluster.
+
+use std::collections::BTreeSet;
+use std::error::Error;
+use std::io::{self, Write as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use clap::{Args, Parser};
+use zebu_client::{Client, Servers};
+use zebu_proto::acl::{Acl, Perms};
+
+use crate::common::options::SessionOptions;
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+/// Time for new pods to get their volumes, start and copy the data.
+const START_MAX: Duration = Duration::from_secs(600);
+/// Time after which an ensemble counts as down. It outlasts an election.
+const ANSWER_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub(crate) struct Job {
+    /// The server.N lines of the release; for protect, the users.
+    #[arg(required = true)]
+    wanted: Vec<String>,
+    /// File with the superuser's login.
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
+    /// zoo.cfg of the release before the upgrade.
+    #[arg(long, value_name = "FILE")]
+    previous: Option<PathBuf>,
+    /// -s SERVERS, and options for TLS and SASL.
+    #[arg(last = true)]
+    connection: Vec<String>,
+}
+
+#[derive(Parser)]
+#[command(no_binary_name = true)]
+struct Connection {
+    #[arg(short)]
+    servers: String,
+    #[command(flatten)]
+    session: SessionOptions,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Change<'a> {
+    None,
+    Add(&'a str),
+    Remove(u64),
+}
+
+impl Job {
+    pub(super) fn shrink(&self) -> Result<()> {
+        match self.ask(ANSWER_MAX, members) {
+            Ok(current) => match change(&current, &self.wanted)? {
+                Change::Remove(id) => self.member("remove", &id.to_string()),
+                Change::None | Change::Add(_) => Ok(()),
+            },
+            Err(error) if self.changes_members()? => {
+                Err(format!("replicaCount can change only while the ensemble answers: {error}").into())
+            }
+            // The upgrade may be the repair.
+            Err(error) => Ok(writeln!(io::stderr(), "the members were not checked: {error}")?),
+        }
+    }
+
+    /// A release of another chart has no previous file.
+    fn changes_members(&self) -> Result<bool> {
+        let Some(path) = self.previous.as_ref().filter(|path| path.exists()) else {
+            return Ok(false);
+        };
+        let previous = std::fs::read_to_string(path)?;
+        let wanted = self.wanted.iter().filter_map(|line| id_of(line));
+        Ok(!previous.lines().filter_map(id_of).eq(wanted))
+    }
+
+    pub(super) fn grow(&self) -> Result<()> {
+        match change(&self.ask(START_MAX, members)?, &self.wanted)? {
+            Change::None => Ok(()),
+            Change::Add(line) => self.member("add", line),
+            Change::Remove(id) => self.member("remove", &id.to_string()),
+        }
+    }
+
+    /// Leaves a node alone whose ACL was ever set, because a release may be installed on old volumes.
+    pub(super) fn protect(&self) -> Result<()> {
+        let acl: Vec<_> = self
+            .wanted
+            .iter()
+            .map(|user| Acl::new(Perms::ALL, "sasl", user))
+            .collect();
+        self.ask(START_MAX, |client| {
+            for path in ["/", "/zookeeper", "/zookeeper/quota"] {
+                if client.exists(path, false)?.is_some_and(|stat| stat.aversion == 0) {
+                    client.set_acl(path, &acl, 0)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Repeats `question` with new sessions until it succeeds or the time is over.
+    fn ask<T>(&self, limit: Duration, question: impl Fn(&Client) -> Result<T>) -> Result<T> {
+        let Connection { servers, session } = Connection::parse_from(&self.connection);
+        let connector = session
+            .connector(&Servers::parse(&servers)?)
+            .map_err(|failure| failure.text)?;
+        let since = Instant::now();
+        loop {
+            let answer = connector.connect(|_| {}).map_err(Into::into).and_then(|client| {
+                let answer = question(&client);
+                client.close();
+                answer
+            });
+            if answer.is_ok() || since.elapsed() >= limit {
+                return answer;
+            }
+            std::thread::sleep(Duration::from_secs(1));
+        }
+    }
+
+    /// Becomes `zebu member`.
+    fn member(&self, verb: &str, member: &str) -> Result<()> {
+        let login = self.auth_file.as_ref().ok_or("--auth-file is missing")?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args([
+            "member",
+            verb,
+            member,
+            "--wait",
+            "--timeout",
+            &START_MAX.as_millis().to_string(),
+        ]);
+        Err(command
+            .arg("--auth-file")
+            .arg(login)
+            .args(&self.connection)
+            .exec()
+            .into())
+    }
+}
+
+fn members(client: &Client) -> Result<BTreeSet<u64>> {
+    const CONFIG: &str = "/zookeeper/config";
+    client.sync(CONFIG)?;
+    let list = client.data(CONFIG, false)?.0.unwrap_or_default();
+    Ok(String::from_utf8_lossy(&list).lines().filter_map(id_of).collect())
+}
+
+fn id_of(line: &str) -> Option<u64> {
+    line.strip_prefix("server.")?.split_once('=')?.0.parse().ok()
+}
+
+/// A new pod starts with the list of the release. That is safe only if each majority of this list overlaps with each
+/// majority of the current one, so the two may differ by one member.
+fn change<'a>(current: &BTreeSet<u64>, lines: &'a [String]) -> Result<Change<'a>> {
+    let wanted: BTreeSet<u64> = lines.iter().filter_map(|line| id_of(line)).collect();
+    match Vec::from_iter(current.symmetric_difference(&wanted))[..] {
+        [] => Ok(Change::None),
+        // A standalone server has no list.
+        [_] if current.is_empty() => Ok(Change::None),
+        [&id] => {
+            let line = lines.iter().find(|line| id_of(line) == Some(id));
+            Ok(line.map_or(Change::Remove(id), |line| Change::Add(line)))
+        }
+        _ => Err(format!(
+            "the ensemble has the members {current:?}, and the release would have {wanted:?}; upgrade with \
+             replicaCount={} first, then change it by one in each upgrade",
+            current.len().max(1)
+        )
+        .into()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn members_change_by_one_at_most() {
+        let lines: Vec<_> = (1..=5).map(|id| format!("server.{id}=zk:1:2")).collect();
+        let step = |from: u64, to: usize| change(&(1..=from).collect(), &lines[..to]).ok();
+        assert_eq!(step(3, 3), Some(Change::None));
+        assert_eq!(step(0, 1), Some(Change::None));
+        assert_eq!(step(3, 4), Some(Change::Add("server.4=zk:1:2")));
+        assert_eq!(step(3, 2), Some(Change::Remove(3)));
+        assert_eq!([step(3, 5), step(3, 1), step(0, 2)], [None, None, None]);
+    }
+}

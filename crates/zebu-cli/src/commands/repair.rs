@@ -1,0 +1,163 @@
+//! `zebu repair`: leaves a request in a data directory, which the next start of its server carries out.
+//!
+//! The command needs no lock, so it also works inside a container whose server cannot be stopped separately.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, chown};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::Args;
+use zebu_store::{EpochFile, RealDisk, RepairRequest, VERSION_DIR, list_logs, list_snapshots, noted_damage};
+
+use crate::common::exit_codes;
+
+/// Have a member's data replaced with the leader's, or accept the loss of damaged data.
+///
+/// A member with damaged files repairs itself, and needs neither. Use this command for a member that has a new disk or a wrong
+/// tree: from its next start, it does not vote until a leader has sent it everything.
+///
+/// The command only leaves a request in the directory. Restart the server afterwards. It keeps the old files as
+/// version-2/damaged-*.
+#[derive(Args)]
+#[command(after_help = exit_codes::help("Examples:
+  zebu repair /var/lib/zookeeper
+  zebu repair --accept-loss /var/lib/zookeeper", &CODES))]
+pub(crate) struct Repair {
+    /// The server's dataDir. Its folder version-2 works too.
+    data_dir: PathBuf,
+    /// Continue with the part of damaged data that can be read, and vote with it. Acknowledged writes can be lost. This is
+    /// for a standalone server, and for ensembles that have too few undamaged members for a quorum.
+    #[arg(long)]
+    accept_loss: bool,
+}
+
+pub(crate) const CODES: [(u8, &str); 3] = [
+    (0, "the request is saved"),
+    (
+        1,
+        "the directory is not the dataDir of such a server, or cannot be written",
+    ),
+    exit_codes::INVALID_ARGUMENTS,
+];
+
+impl Repair {
+    pub(crate) fn run(&self) -> ExitCode {
+        // The exit code has the result even if nobody reads the text.
+        match self.leave_request() {
+            Ok(text) => {
+                let _ = writeln!(io::stdout(), "{text}");
+                ExitCode::SUCCESS
+            }
+            Err(error) => {
+                let _ = writeln!(io::stderr(), "error: {}: {error}", self.data_dir.display());
+                ExitCode::FAILURE
+            }
+        }
+    }
+
+    fn leave_request(&self) -> io::Result<String> {
+        let dir = self.dir()?;
+        let damage = noted_damage(&RealDisk, &dir).map_err(io::Error::other)?;
+        if !self.accept_loss {
+            if !dir.join("myid").exists() {
+                return Err(io::Error::other(
+                    "there is no file myid: name the dataDir of a member. A standalone server has no leader that could repair it",
+                ));
+            }
+            remove(&RepairRequest::AcceptLoss.path(&dir))?;
+            create(RepairRequest::FromLeader, &dir)?;
+            return Ok(
+                "From its next start, the server does not vote until a leader has replaced its data. The other voters \
+                       must be a quorum without it."
+                    .to_owned(),
+            );
+        }
+        if !is_data_dir(&dir)? {
+            return Err(io::Error::other(
+                "this is not the dataDir of a server that has run; dataLogDir will not do",
+            ));
+        }
+        if damage.is_none() && is_in_use(&dir) {
+            return Err(io::Error::other("its server is running, and has found no damage"));
+        }
+        create(RepairRequest::AcceptLoss, &dir)?;
+        let found = damage
+            .map(|text| format!("The server has noted: {text}.\n"))
+            .unwrap_or_default();
+        Ok(format!(
+            "{found}If its next start finds damage, it continues with what it can read. Restart it now, or remove {} to take \
+             this back.",
+            RepairRequest::AcceptLoss.path(&dir).display()
+        ))
+    }
+
+    fn dir(&self) -> io::Result<PathBuf> {
+        let real = fs::canonicalize(&self.data_dir)?;
+        let is_inner = real.ends_with(VERSION_DIR) && !real.join(VERSION_DIR).exists();
+        let outer = match self.data_dir.ends_with(VERSION_DIR) {
+            // The folder may be a link to another volume.
+            true => std::path::absolute(&self.data_dir)?.parent().map(Path::to_owned),
+            false => real.parent().filter(|_| is_inner).map(Path::to_owned),
+        };
+        Ok(outer.unwrap_or(real))
+    }
+}
+
+/// Returns whether `dir` has data, and is not recognizably a `dataLogDir` of its own.
+fn is_data_dir(dir: &Path) -> io::Result<bool> {
+    let inner = dir.join(VERSION_DIR);
+    if !inner.is_dir() {
+        return Ok(false);
+    }
+    let has_epoch = EpochFile::Current
+        .read(&RealDisk, &inner)
+        .map_or(true, |epoch| epoch.is_some());
+    let has_marker = [dir.join("myid"), inner.join("zebu.expected-log")]
+        .iter()
+        .any(|path| path.exists());
+    let has_snapshot = !list_snapshots(&RealDisk, &inner).map_err(io::Error::other)?.is_empty();
+    let has_own_log =
+        !list_logs(&RealDisk, &inner).map_err(io::Error::other)?.is_empty() && inner.join("zebu.newest-log").exists();
+    Ok(has_epoch || has_marker || has_snapshot || !has_own_log)
+}
+
+/// Returns whether a zebu server holds the lock of `dir`. A request would wait there for damage that nobody has judged.
+fn is_in_use(dir: &Path) -> bool {
+    let lock = File::open(dir.join(VERSION_DIR).join("zebu.lock"));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
+}
+
+/// Creates the durable file of a request, and its folder, for the owner of `dir`.
+fn create(request: RepairRequest, dir: &Path) -> io::Result<()> {
+    let path = &request.path(dir);
+    let (inner, owner) = (dir.join(VERSION_DIR), fs::metadata(dir)?);
+    // Only root can give files away, and only root's would be in the server's way.
+    let hand_over = |path: &Path| chown(path, Some(owner.uid()), Some(owner.gid())).unwrap_or(());
+    if !inner.exists() {
+        fs::create_dir(&inner)?;
+        hand_over(&inner);
+    }
+    match File::create_new(path) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            if request.overrules(&fs::read(path)?) {
+                File::create(path)?.sync_all()?;
+            }
+        }
+        created => {
+            created?.sync_all()?;
+            hand_over(path);
+        }
+    }
+    [inner.as_path(), dir]
+        .into_iter()
+        .try_for_each(|dir| File::open(dir)?.sync_all())
+}
+
+fn remove(path: &Path) -> io::Result<()> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
+}

@@ -1,0 +1,69 @@
+//! Commands that run another program: `zebu lock` and `zebu watch`.
+
+mod guard;
+pub(crate) mod lock;
+pub(crate) mod watch;
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use zebu_client::{Connector, Servers};
+
+use crate::common::exit_codes::Failure;
+use crate::common::options::SessionOptions;
+use crate::common::path::{Chroot, NodePath};
+use crate::common::text::say;
+
+/// Commands that run another program.
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    Lock(lock::Lock),
+    Watch(watch::Watch),
+}
+
+impl Command {
+    /// Runs the command.
+    pub(crate) fn run(self) -> ExitCode {
+        let (name, result) = match self {
+            Self::Lock(lock) => ("lock", lock.run()),
+            Self::Watch(watch) => ("watch", watch.run()),
+        };
+        ExitCode::from(result.unwrap_or_else(|failure| {
+            say(name, failure.text);
+            failure.code
+        }))
+    }
+}
+
+/// A node, and the program to run for it.
+#[derive(Args)]
+struct Script {
+    /// Servers to connect to, and optionally the node to which PATH is relative.
+    #[arg(
+        short,
+        long = "server",
+        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
+        default_value = "localhost:2181"
+    )]
+    servers: String,
+    /// The node. It need not exist.
+    #[arg(value_parser = NodePath::parse)]
+    path: NodePath,
+    /// The program and its arguments. No shell interprets them.
+    #[arg(last = true, required = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    session: SessionOptions,
+}
+
+impl Script {
+    /// Returns the way to the servers, and the full path of the node.
+    fn target(&self) -> Result<(Connector, String), Failure> {
+        let servers = Servers::parse(&self.servers)?;
+        Ok((
+            self.session.connector(&servers)?,
+            Chroot::new(servers.chroot).full(&self.path),
+        ))
+    }
+}

@@ -1,0 +1,291 @@
+//! `zebu serve`: run a server.
+
+mod systemd;
+
+use std::io::{IsTerminal, Write};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::{Arc, OnceLock};
+
+use clap::Args;
+use tokio::signal::unix::{SignalKind, signal};
+use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
+use zebu_server::{ExitCode as ServerExit, Server};
+
+use self::systemd::Systemd;
+use crate::common::log::Log;
+use crate::common::options::Defines;
+
+/// The name by which `RUST_LOG` and readers of JSON logs know these events, wherever this module lies.
+const TARGET: &str = "zebu::serve";
+
+/// Run a server.
+///
+/// By default, the server listens on port 2181 and stores its data in ./zebu-data. Given a zoo.cfg, it behaves as
+/// ZooKeeper would with that configuration.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  zebu serve                                  port 2181, data in ./zebu-data
+  zebu serve /etc/zookeeper/conf/zoo.cfg      the file of a Java server
+  zebu serve -D clientPort=0 -D dataDir=/tmp/t   a free port, which the log names
+  SERVER_JVMFLAGS=-Djute.maxbuffer=4194304 zebu serve zoo.cfg
+
+The log goes to standard error. RUST_LOG sets its level: RUST_LOG=warn, RUST_LOG=zebu_server=debug.
+The keys log.level and log.format (text or json) of zoo.cfg do so as well; kill -HUP makes a running
+server read these two again. kill -3 makes it log what each of its threads is doing.")]
+pub(crate) struct Serve {
+    #[command(flatten)]
+    source: ConfigSource,
+    /// Once the server is ready, write its client address to this file.
+    #[arg(long, value_name = "FILE")]
+    ready_file: Option<PathBuf>,
+}
+
+/// Where the configuration comes from.
+#[derive(Args, Clone)]
+struct ConfigSource {
+    /// Configuration file (zoo.cfg).
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    defines: Defines,
+}
+
+impl ConfigSource {
+    fn load(&self) -> Result<(Config, Vec<Notice>), ConfigError> {
+        Config::load(self.config.as_deref(), &self.defines.properties())
+    }
+}
+
+impl Serve {
+    pub(crate) fn run(&self) -> ExitCode {
+        let log = match Log::start() {
+            Ok(log) => log,
+            Err(error) => {
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "cannot start the thread that writes the log: {error}"
+                );
+                return exit(ServerExit::UnexpectedError);
+            }
+        };
+        let systemd = Systemd::default();
+        // Install the signal handlers first: when running as PID 1 in a container, the server only receives signals it
+        // has handlers for.
+        let code = match handle_signals(log.clone(), self.source.clone(), systemd.clone()) {
+            Ok(started) => self.start(&started, &log, &systemd),
+            Err(error) => {
+                tracing::error!(target: TARGET, "cannot install signal handlers: {error}");
+                exit(ServerExit::UnexpectedError)
+            }
+        };
+        systemd.ended();
+        log.finish();
+        code
+    }
+
+    fn start(&self, started: &Started, log: &Log, systemd: &Systemd) -> ExitCode {
+        systemd.watch(started.clone());
+        let config = match self.source.load() {
+            Ok((config, notices)) => {
+                log.configure(&config.log);
+                for notice in &notices {
+                    match notice.level() {
+                        Level::Info => tracing::info!(target: TARGET, "{notice}"),
+                        Level::Warning => tracing::warn!(target: TARGET, "{notice}"),
+                    }
+                }
+                config
+            }
+            Err(error) => {
+                tracing::error!(target: TARGET, "{error}");
+                return exit(ServerExit::InvalidInvocation);
+            }
+        };
+        raise_descriptor_limit();
+        let ports = [config.client, config.secure_client];
+        match Server::start(config) {
+            Ok(server) => {
+                let server = started.get_or_init(|| server);
+                log_ports(ports, server);
+                self.serve(server, systemd)
+            }
+            Err(error) => {
+                tracing::error!(target: TARGET, "{error}");
+                exit(error.exit_code())
+            }
+        }
+    }
+
+    fn serve(&self, server: &Server, systemd: &Systemd) -> ExitCode {
+        if let Some(path) = &self.ready_file
+            && let Err(error) = std::fs::write(path, format!("{}\n", server.client_address()))
+        {
+            tracing::error!(target: TARGET, "cannot write {}: {error}", path.display());
+            server.request_stop();
+            let _ = server.wait();
+            return exit(ServerExit::UnexpectedError);
+        }
+        systemd.ready();
+        match server.wait() {
+            Ok(()) => {
+                tracing::info!(target: TARGET, "stopped; sessions stay valid until they time out");
+                exit(ServerExit::Finished)
+            }
+            Err(fatal) => exit(fatal.code),
+        }
+    }
+}
+
+/// Logs the plain and the secure client port in the words of Java ZooKeeper, which test harnesses wait for. They
+/// connect as soon as they see the line, so it comes after the data is loaded.
+///
+/// Source: `NIOServerCnxnFactory.configure`.
+fn log_ports(ports: [Option<Listen>; 2], server: &Server) {
+    let bound = [Some(server.client_address()), server.secure_client_address()];
+    for (listen, address) in ports
+        .into_iter()
+        .zip(bound)
+        .filter_map(|(listen, address)| listen.zip(address))
+    {
+        match listen.host.filter(|host| !host.is_unspecified()) {
+            Some(_) => tracing::info!(target: TARGET, "binding to port /{address}"),
+            None => tracing::info!(target: TARGET, "binding to port 0.0.0.0/0.0.0.0:{}", address.port()),
+        }
+    }
+}
+
+fn exit(code: ServerExit) -> ExitCode {
+    ExitCode::from(code.code())
+}
+
+/// Raises the soft limit on open files to the hard limit, as a JVM does. Each connection needs a file descriptor, and
+/// many systems start processes with a soft limit of 1024.
+fn raise_descriptor_limit() {
+    match rlimit::increase_nofile_limit(u64::MAX) {
+        Ok(limit) => tracing::debug!(target: TARGET, limit, "open files"),
+        // Log the error and continue, because the server can still run with the current limit.
+        Err(error) => tracing::warn!(target: TARGET, "cannot raise the open file limit: {error}"),
+    }
+}
+
+/// The running server. Empty until the server has started.
+type Started = Arc<OnceLock<Server>>;
+
+/// What a signal asks the server to do.
+enum Request {
+    Stop,
+    Report,
+    /// Read the settings of the log again.
+    Reload,
+}
+
+/// Stops the server on SIGTERM or SIGINT. If the server has not started yet, or on a second signal, the process exits
+/// immediately. The next start then recovers the data directory as after a crash.
+///
+/// On SIGQUIT, the server logs what its threads are doing and continues, as a JVM does. The thread that waits for
+/// signals does nothing else, so it can write this report even if every other thread is stuck.
+///
+/// On SIGHUP, the server reloads its log settings. However, if the signal arrives because the server's terminal has
+/// closed, the server stops.
+fn handle_signals(log: Log, source: ConfigSource, systemd: Systemd) -> std::io::Result<Started> {
+    let started = Started::default();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    let has_terminal = is_on_terminal() && !ignores_hangup();
+    let (mut terminate, mut interrupt, mut quit, mut hangup) = {
+        let _context = runtime.enter();
+        (
+            signal(SignalKind::terminate())?,
+            signal(SignalKind::interrupt())?,
+            signal(SignalKind::quit())?,
+            signal(SignalKind::hangup())?,
+        )
+    };
+    let server = started.clone();
+    std::thread::Builder::new().name("zebu-signals".into()).spawn(move || {
+        runtime.block_on(async {
+            let mut is_stopping = false;
+            loop {
+                let request = tokio::select! {
+                    _ = terminate.recv() => Request::Stop,
+                    _ = interrupt.recv() => Request::Stop,
+                    _ = quit.recv() => Request::Report,
+                    // SIGHUP has two possible causes. If the process has lost its terminal, stop the server. Otherwise,
+                    // an operator sent the signal to reload the log settings.
+                    _ = hangup.recv() => match has_terminal && !is_on_terminal() {
+                        true => Request::Stop,
+                        false => Request::Reload,
+                    },
+                };
+                let code = match (request, server.get()) {
+                    (Request::Report, server) => {
+                        report(server);
+                        continue;
+                    }
+                    (Request::Reload, _) => {
+                        reload(&log, &source, &systemd);
+                        continue;
+                    }
+                    (Request::Stop, Some(server)) if !is_stopping => {
+                        tracing::info!(target: TARGET, "stopping: finishing the requests that were accepted");
+                        systemd.stopping();
+                        server.request_stop();
+                        is_stopping = true;
+                        continue;
+                    }
+                    (Request::Stop, Some(_)) => ServerExit::UnexpectedError,
+                    (Request::Stop, None) => {
+                        tracing::info!(target: TARGET, "stopped before the server was ready");
+                        ServerExit::Finished
+                    }
+                };
+                log.finish();
+                std::process::exit(i32::from(code.code()));
+            }
+        });
+    })?;
+    Ok(started)
+}
+
+/// Reads the log settings again. Uses a separate thread, because a stuck disk may block the read.
+fn reload(log: &Log, source: &ConfigSource, systemd: &Systemd) {
+    let (log, source, systemd) = (log.clone(), source.clone(), systemd.clone());
+    let read = move || match source.load() {
+        Ok((config, _)) => {
+            log.configure(&config.log);
+            let log_level = config.log.level.map(tracing::field::display);
+            tracing::info!(target: TARGET, log_level, log_format = ?config.log.format, "log.level and log.format were read again; other settings take effect after a restart");
+        }
+        Err(error) => {
+            tracing::error!(target: TARGET, "cannot reload the log settings; keeping the current ones: {error}")
+        }
+    };
+    let started = std::thread::Builder::new()
+        .name("zebu-reload".into())
+        .spawn(move || systemd.reloading(read));
+    if let Err(error) = started {
+        tracing::error!(target: TARGET, "cannot reload the log settings; keeping the current ones: {error}");
+    }
+}
+
+/// Returns whether this process was started with SIGHUP ignored, as under `nohup`. If so, the server must keep running
+/// when its terminal closes.
+fn ignores_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    // SIGHUP is signal 1, so it is the lowest bit in the mask of ignored signals.
+    ignored.is_some_and(|mask| mask & 1 != 0)
+}
+
+/// Returns whether standard input or standard error is a terminal.
+fn is_on_terminal() -> bool {
+    std::io::stdin().is_terminal() || std::io::stderr().is_terminal()
+}
+
+fn report(server: Option<&Server>) {
+    match server {
+        Some(server) => server.log_report(),
+        // The server is still starting, so only the list of threads can be logged.
+        None => zebu_server::log_threads(),
+    }
+}

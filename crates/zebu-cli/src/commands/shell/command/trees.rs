@@ -1,0 +1,159 @@
+//! Parses the commands that list or copy subtrees.
+
+use regex_lite::Regex;
+use zebu_client::subtree::Existing;
+use zebu_proto::Acl;
+
+use super::{Given, UsageError, choice};
+use crate::common::acl;
+use crate::common::path::NodePath;
+
+/// `tree`, `find` or `du`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Survey {
+    pub(crate) path: NodePath,
+    /// How many levels below `path` to show.
+    pub(crate) depth: Option<usize>,
+    pub(crate) view: View,
+}
+
+/// What a [`Survey`] shows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum View {
+    Tree,
+    Find(Filter),
+    Usage { with_units: bool },
+}
+
+/// The conditions of `find`. A node must meet all that are given.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Filter {
+    pub(crate) name: Option<Pattern>,
+    pub(crate) data: Option<Pattern>,
+    pub(crate) is_ephemeral: Option<bool>,
+}
+
+/// A regular expression that can be compared.
+#[derive(Clone, Debug)]
+pub(crate) struct Pattern(pub(crate) Regex);
+
+impl PartialEq for Pattern {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.as_str() == other.0.as_str()
+    }
+}
+
+impl Eq for Pattern {}
+
+/// `cp`, `mv`, `export` or `import`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Transfer {
+    pub(crate) route: Route,
+    /// The ACL that all nodes get in place of their own.
+    pub(crate) acl: Option<Vec<Acl>>,
+    /// `None` makes existing nodes an error.
+    pub(crate) existing: Option<Existing>,
+    /// `None` raises sequence counters unless that takes long.
+    pub(crate) raises_counters: Option<bool>,
+}
+
+/// Where the nodes of a [`Transfer`] come from and go. Without a file, the standard streams are used.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Route {
+    Copy(NodePath, NodePath),
+    Move(NodePath, NodePath),
+    Export(NodePath, Option<String>),
+    Import(Option<NodePath>, Option<String>),
+}
+
+impl Given {
+    pub(super) fn survey(&mut self, view: View) -> Result<Survey, UsageError> {
+        let option = if self.has("d") { "d" } else { "maxdepth" };
+        let depth = self.number(option, "depth", 0, i32::MAX.into())?;
+        Ok(Survey {
+            path: NodePath::parse(self.next_word().as_deref().unwrap_or("/"))?,
+            depth: depth.and_then(|depth| depth.try_into().ok()),
+            view,
+        })
+    }
+
+    pub(super) fn filter(&self) -> Result<Filter, UsageError> {
+        let pattern = |text: &str, regex: &str| {
+            Regex::new(regex)
+                .map(Pattern)
+                .map_err(|error| UsageError::Pattern(text.into(), error.to_string()))
+        };
+        Ok(Filter {
+            name: self
+                .value("name")
+                .map(|glob| pattern(glob, &regex_of(glob)))
+                .transpose()?,
+            data: self.value("data").map(|regex| pattern(regex, regex)).transpose()?,
+            is_ephemeral: match self.value("type") {
+                None => None,
+                Some("e" | "ephemeral") => Some(true),
+                Some("p" | "persistent") => Some(false),
+                Some(other) => return Err(choice(other, "ephemeral, persistent")),
+            },
+        })
+    }
+
+    pub(super) fn transfer(
+        &mut self,
+        route: fn(&mut Self) -> Result<Route, UsageError>,
+    ) -> Result<Transfer, UsageError> {
+        Ok(Transfer {
+            route: route(self)?,
+            acl: self.value("acl").map(acl::parse).transpose()?,
+            existing: match (self.has("overwrite"), self.has("keep")) {
+                (true, true) => return Err(UsageError::Combination("-overwrite and -keep exclude each other")),
+                (true, false) => Some(Existing::Overwrite),
+                (false, keeps) => keeps.then_some(Existing::Keep),
+            },
+            raises_counters: match self.value("counters") {
+                None => None,
+                Some("raise") => Some(true),
+                Some("leave") => Some(false),
+                Some(other) => return Err(choice(other, "raise, leave")),
+            },
+        })
+    }
+
+    pub(super) fn file(&mut self) -> Option<String> {
+        self.next_word().filter(|file| file != "-")
+    }
+
+    pub(super) fn import(&mut self) -> Result<Route, UsageError> {
+        let path = match self.arguments.as_slice() {
+            [] => None,
+            [file] if !file.text.starts_with('/') => None,
+            _ => Some(self.path()?),
+        };
+        Ok(Route::Import(path, self.file()))
+    }
+}
+
+/// Translates a pattern with `*`, `?`, `[a-z]`, `[!a-z]` and `\`.
+fn regex_of(glob: &str) -> String {
+    let literal = |c: char| regex_lite::escape(&c.to_string());
+    let (mut regex, mut in_class) = ("^".to_owned(), false);
+    let mut chars = glob.chars().peekable();
+    while let Some(c) = chars.next() {
+        match (c, in_class) {
+            ('*', false) => regex.push_str(".*"),
+            ('?', false) => regex.push('.'),
+            ('[', false) => {
+                regex.push(c);
+                regex.extend(chars.next_if(|next| matches!(next, '!' | '^')).map(|_| '^'));
+                in_class = true;
+            }
+            ('-' | ']', true) => {
+                regex.push(c);
+                in_class = c == '-';
+            }
+            ('\\', _) => regex.push_str(&literal(chars.next().unwrap_or(c))),
+            _ => regex.push_str(&literal(c)),
+        }
+    }
+    regex + "$"
+}

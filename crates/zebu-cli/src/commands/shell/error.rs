@@ -1,0 +1,410 @@
+//! Shell command errors.
+//!
+//! The first line of each message starts with zkCli's wording, because scripts search for that text. A hint suggests
+//! what to do next.
+
+use std::io;
+
+use thiserror::Error;
+use zebu_client::subtree::SubtreeError;
+use zebu_client::{ClientError, Loss};
+use zebu_proto::ErrorCode;
+
+use super::command::UsageError;
+use crate::common::exit_codes::Failure;
+use crate::common::path::NodePath;
+use crate::common::protection::ProtectionError;
+
+/// Why a command failed.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub(crate) enum ShellError {
+    /// The words are not a valid command.
+    #[error("{error}")]
+    Usage {
+        /// What is wrong with the command.
+        error: UsageError,
+        /// First word of the command.
+        name: Option<String>,
+    },
+    /// The server refused the request, or could not be reached.
+    #[error("{}", describe(.error, .target))]
+    Client {
+        /// The client's error.
+        error: ClientError,
+        /// The node that the request refers to, if any.
+        target: Target,
+    },
+    /// The command needs a session, but the session is closed.
+    #[error("Not connected")]
+    NotConnected,
+    /// The node for which a quota was requested does not exist.
+    #[error("{0} does not exist")]
+    QuotaTarget(String),
+    /// Servers do not support quotas on this node.
+    #[error("cannot set a quota on {0}")]
+    QuotaPlace(String),
+    /// The quota would be nested: a node above or below this one already has a quota.
+    #[error("{path} lies {relation} {other}, which has a quota")]
+    QuotaNested {
+        /// The node specified by the user.
+        path: String,
+        /// `above` or `below`.
+        relation: &'static str,
+        /// The node that already has a quota.
+        other: String,
+    },
+    /// The node has no quota.
+    #[error("quota for {0} does not exist.")]
+    NoQuota(String),
+    /// Servers never allow this node to be deleted.
+    #[error("{0} cannot be deleted")]
+    Undeletable(String),
+    /// A recursive delete failed after some nodes had been deleted.
+    #[error("deleted {deleted} of {total} nodes, then: {error}")]
+    PartlyDeleted {
+        /// Number of nodes deleted before the error.
+        deleted: usize,
+        /// Total number of nodes to delete.
+        total: usize,
+        /// Why the next delete transaction failed.
+        error: Box<Self>,
+    },
+    /// The user lacks permission to read some nodes.
+    #[error("Insufficient permission : {first}{}", more(.count))]
+    Denied {
+        /// Path of the first unreadable node.
+        first: String,
+        /// Number of unreadable nodes.
+        count: usize,
+    },
+    /// A subtree cannot be copied, moved, exported or imported.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+    /// The command would change or watch a tree of the past.
+    #[error("the tree of a past moment is read-only")]
+    Frozen,
+    /// The credentials or the tree that the options name cannot be loaded.
+    #[error("{}", .0.text)]
+    Options(Failure),
+    /// TLS or SASL cannot be used with the given options and Java client settings.
+    #[error(transparent)]
+    Protection(#[from] ProtectionError),
+    /// A file named in the command cannot be read.
+    #[error("cannot read {path}: {source}")]
+    File {
+        /// Path of the file.
+        path: String,
+        /// The operating system's error.
+        source: io::Error,
+    },
+    /// Commands cannot be read from the terminal or the pipe.
+    #[error("cannot read commands: {0}")]
+    Input(io::Error),
+    /// The session's thread cannot be started.
+    #[error("cannot start a session: {0}")]
+    Session(io::Error),
+    /// Results cannot be written.
+    #[error("cannot write the output: {0}")]
+    Output(#[from] io::Error),
+}
+
+/// Why a subtree cannot be copied, moved, exported or imported.
+#[derive(Debug, Error)]
+pub(crate) enum TransferError {
+    #[error(transparent)]
+    Subtree(SubtreeError),
+    #[error("Node already exists: {0}")]
+    Exists(String),
+    #[error("raising the sequence counters, above all that of {0}, creates and deletes {1} nodes; nothing was changed")]
+    Counters(String, u64),
+    #[error("import needs a file here, because standard input is a terminal or has the commands")]
+    NoInput,
+    #[error("cannot import {0}: {1}; nothing was changed")]
+    Import(String, String),
+    #[error("cannot write {0}: {1}")]
+    Export(String, io::Error),
+}
+
+impl TransferError {
+    const fn hint(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::Exists(_) => {
+                "nothing was changed; -overwrite replaces data and ACLs, and cp or import with -keep adds only missing nodes"
+            }
+            Self::Counters(..) => {
+                "-counters raise does it anyway; with -counters leave, new sequential nodes may collide"
+            }
+            Self::NoInput => "import PATH FILE, or zebu shell import PATH < FILE",
+            Self::Subtree(SubtreeError::Masked(_)) => {
+                "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
+            }
+            Self::Subtree(SubtreeError::PartlyWritten(..) | SubtreeError::PartlyMoved(_)) => {
+                "the same command with -overwrite does the rest"
+            }
+            Self::Subtree(SubtreeError::Changed(_)) => "stop the clients that write there, and try again",
+            Self::Subtree(_) | Self::Import(..) | Self::Export(..) => return None,
+        })
+    }
+}
+
+impl From<SubtreeError> for ShellError {
+    fn from(error: SubtreeError) -> Self {
+        match error {
+            SubtreeError::Session(error) => error.into(),
+            SubtreeError::Read(path, error) => Self::on(error, Target::Read(path)),
+            error => TransferError::Subtree(error).into(),
+        }
+    }
+}
+
+/// What a request operates on: either a node or the session itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// The request has no target node. Examples are `addauth` and `whoami`.
+    #[default]
+    Session,
+    /// A node to read.
+    Read(String),
+    /// A node to change.
+    Write(String),
+    /// A node to create.
+    Create(String),
+}
+
+impl Target {
+    pub(crate) fn path(&self) -> Option<&str> {
+        match self {
+            Self::Session => None,
+            Self::Read(path) | Self::Write(path) | Self::Create(path) => Some(path),
+        }
+    }
+}
+
+/// Attaches a request's target to its error.
+pub(crate) trait On<T> {
+    /// Tags the error with the path of the node that could not be read.
+    fn reading(self, path: impl Into<String>) -> Result<T, ShellError>;
+    /// Tags the error with the path of the node that could not be changed.
+    fn writing(self, path: impl Into<String>) -> Result<T, ShellError>;
+    /// Tags the error with the path of the node that could not be created.
+    fn creating(self, path: impl Into<String>) -> Result<T, ShellError>;
+}
+
+impl<T> On<T> for Result<T, ClientError> {
+    fn reading(self, path: impl Into<String>) -> Result<T, ShellError> {
+        self.map_err(|error| ShellError::on(error, Target::Read(path.into())))
+    }
+
+    fn writing(self, path: impl Into<String>) -> Result<T, ShellError> {
+        self.map_err(|error| ShellError::on(error, Target::Write(path.into())))
+    }
+
+    fn creating(self, path: impl Into<String>) -> Result<T, ShellError> {
+        self.map_err(|error| ShellError::on(error, Target::Create(path.into())))
+    }
+}
+
+impl From<ClientError> for ShellError {
+    fn from(error: ClientError) -> Self {
+        Self::on(error, Target::Session)
+    }
+}
+
+impl From<UsageError> for ShellError {
+    fn from(error: UsageError) -> Self {
+        Self::Usage { error, name: None }
+    }
+}
+
+impl ShellError {
+    pub(crate) const fn on(error: ClientError, target: Target) -> Self {
+        Self::Client { error, target }
+    }
+
+    /// Returns whether this error means that the program reading our output has closed the pipe. That does not count as
+    /// a failure.
+    pub(crate) fn is_broken_pipe(&self) -> bool {
+        matches!(self, Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe)
+    }
+
+    /// Returns the server's error code, if there is one.
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Client { error, .. } => error.code(),
+            Self::PartlyDeleted { error, .. } => error.code(),
+            Self::Denied { .. } => Some(ErrorCode::NoAuth),
+            Self::Frozen => Some(ErrorCode::NotReadOnly),
+            Self::Transfer(TransferError::Exists(_)) => Some(ErrorCode::NodeExists),
+            Self::Transfer(TransferError::Subtree(SubtreeError::Write(_, error))) => error.code(),
+            Self::Transfer(_)
+            | Self::Options(_)
+            | Self::Usage { .. }
+            | Self::NotConnected
+            | Self::QuotaTarget(_)
+            | Self::QuotaPlace(_)
+            | Self::QuotaNested { .. }
+            | Self::NoQuota(_)
+            | Self::Undeletable(_)
+            | Self::Protection(_)
+            | Self::File { .. }
+            | Self::Input(_)
+            | Self::Session(_)
+            | Self::Output(_) => None,
+        }
+    }
+
+    /// Returns the path of the node that the error refers to.
+    pub(crate) fn path(&self) -> Option<&str> {
+        match self {
+            Self::Client { target, .. } => target.path(),
+            Self::QuotaTarget(path)
+            | Self::QuotaPlace(path)
+            | Self::QuotaNested { path, .. }
+            | Self::NoQuota(path)
+            | Self::Undeletable(path)
+            | Self::Transfer(TransferError::Exists(path))
+            | Self::Denied { first: path, .. } => Some(path),
+            Self::PartlyDeleted { error, .. } => error.path(),
+            Self::Transfer(_)
+            | Self::Frozen
+            | Self::Options(_)
+            | Self::Usage { .. }
+            | Self::NotConnected
+            | Self::Protection(_)
+            | Self::File { .. }
+            | Self::Input(_)
+            | Self::Session(_)
+            | Self::Output(_) => None,
+        }
+    }
+
+    /// Returns advice for the user.
+    pub(crate) fn hint(&self) -> Option<String> {
+        match self {
+            Self::Usage { error, name } => error.hint(name.as_deref()),
+            Self::Client { error, target } => hint(error, target),
+            Self::NotConnected => Some("connect HOST:PORT opens a session".into()),
+            Self::QuotaTarget(path) => Some(format!("create {path} first")),
+            Self::QuotaNested { other, .. } => Some(format!("delquota {other} removes that quota")),
+            Self::NoQuota(path) => Some(format!("setquota -N 1000 {path} sets one")),
+            Self::QuotaPlace(_) => Some("only nodes below the root and outside of /zookeeper can have one".into()),
+            Self::Undeletable(_) => Some("name a node below it".into()),
+            Self::PartlyDeleted { .. } => Some("run the same command again to delete the rest".into()),
+            Self::Denied { first, .. } => Some(format!(
+                "getAcl {first} shows who has permission; addauth presents credentials"
+            )),
+            Self::Protection(error) => error.hint().map(Into::into),
+            Self::Transfer(error) => error.hint().map(Into::into),
+            Self::Frozen => Some("zebu restore --path brings nodes back; connect HOST:PORT opens a session".into()),
+            Self::Options(_) | Self::File { .. } | Self::Input(_) | Self::Session(_) | Self::Output(_) => None,
+        }
+    }
+}
+
+fn more(count: &usize) -> String {
+    match count.saturating_sub(1) {
+        0 => String::new(),
+        others => format!(" and {others} more"),
+    }
+}
+
+/// Returns the message for a client error.
+fn describe(error: &ClientError, target: &Target) -> String {
+    let (Some(code), Some(path)) = (error.code(), target.path()) else {
+        return match error.code() {
+            Some(ErrorCode::AuthFailed) => "Authentication failed".into(),
+            _ => error.to_string(),
+        };
+    };
+    match code {
+        ErrorCode::NoNode => format!("Node does not exist: {path}"),
+        ErrorCode::NodeExists => format!("Node already exists: {path}"),
+        ErrorCode::NotEmpty => format!("Node not empty: {path}"),
+        ErrorCode::NoChildrenForEphemerals => format!("Ephemerals cannot have children: {path}"),
+        ErrorCode::NotReadOnly => format!("Not a read-only call: {path}"),
+        ErrorCode::InvalidAcl => format!("Acl is not valid : {path}"),
+        ErrorCode::NoAuth => format!("Insufficient permission : {path}"),
+        ErrorCode::BadArguments => format!("Arguments are not valid : {path}"),
+        ErrorCode::BadVersion => format!("version No is not valid : {path}"),
+        ErrorCode::QuotaExceeded => format!("Quota has exceeded : {path}"),
+        ErrorCode::NoWatcher => format!("No such watcher for {path}"),
+        _ => format!("{error}: {path}"),
+    }
+}
+
+/// Returns advice for a client error.
+fn hint(error: &ClientError, target: &Target) -> Option<String> {
+    if let Some(code) = error.code() {
+        return hint_for_code(code, target);
+    }
+    match error {
+        ClientError::NotConnected(Loss::Io { .. } | Loss::Pending | Loss::NoSession) => Some(
+            "is a server running there? zebu serve starts one; -s HOST:PORT (or connect HOST:PORT) names another"
+                .into(),
+        ),
+        ClientError::NotConnected(Loss::Closed) => Some(
+            "the server may be starting, without a quorum, or at its limit of connections (maxClientCnxns): try again, or try another server. A port for TLS needs --trust-store"
+                .into(),
+        ),
+        ClientError::NotConnected(loss) | ClientError::ConnectionLost(loss)
+            if matches!(loss, Loss::Garbage(_) | Loss::UnexpectedReply { .. }) =>
+        {
+            Some("check that this is the client port of a ZooKeeper server".into())
+        }
+        ClientError::NotConnected(Loss::FrameLength { .. }) => {
+            Some("check that this is the client port of a ZooKeeper server. A port for TLS needs --trust-store".into())
+        }
+        ClientError::ConnectionLost(Loss::FrameLength { length, .. }) if *length > 0 => {
+            Some(format!("allow it with --max-frame {length}"))
+        }
+        ClientError::ConnectionLost(_) | ClientError::Timeout(_) => match target {
+            Target::Write(path) | Target::Create(path) => Some(format!(
+                "the change may or may not have been made: check with stat {path}. A server also closes the connection if a request exceeds its jute.maxbuffer"
+            )),
+            Target::Session | Target::Read(_) => Some("try again".into()),
+        },
+        ClientError::SessionExpired | ClientError::AuthFailed | ClientError::Login(_) | ClientError::Closed => {
+            Some("connect opens a new session".into())
+        }
+        ClientError::RequestTooLarge { bytes, .. } => Some(format!(
+            "allow it with --max-frame {bytes}, and with jute.maxbuffer on the server"
+        )),
+        ClientError::NotConnected(_)
+        | ClientError::Refused(_)
+        | ClientError::UnknownCode(_)
+        | ClientError::Answer(_) => None,
+    }
+}
+
+fn hint_for_code(code: ErrorCode, target: &Target) -> Option<String> {
+    let path = target.path().unwrap_or("/");
+    let parent = NodePath::parse(path).map_or_else(|_| "/".to_owned(), |path| path.parent().to_owned());
+    Some(match code {
+        ErrorCode::NoNode if matches!(target, Target::Create(_)) => format!("create {parent} first"),
+        ErrorCode::NoNode if path == "/" => "the chroot does not exist; connect without it and create it".into(),
+        ErrorCode::NoNode => format!("ls {parent} lists the existing nodes"),
+        ErrorCode::NodeExists => format!("set {path} changes its data"),
+        ErrorCode::NotEmpty => format!("deleteall {path} deletes it and all below it"),
+        ErrorCode::NoChildrenForEphemerals => "ephemeral nodes have no children; create the parent without -e".into(),
+        ErrorCode::NotReadOnly => "the server answers reads only: it has no quorum, or its disk is nearly full; connect to another one".into(),
+        ErrorCode::InvalidAcl => {
+            "the server does not know the scheme or the id; auth::PERMS needs an addauth first".into()
+        }
+        ErrorCode::NoAuth => format!("getAcl {path} shows who has permission; addauth presents credentials"),
+        ErrorCode::BadVersion => format!("stat {path} shows the current version; without -v the version is not checked"),
+        ErrorCode::QuotaExceeded => format!("listquota on {path} or a node above it shows the limits"),
+        ErrorCode::NoWatcher => "watches belong to the session that set them".into(),
+        ErrorCode::Unimplemented => {
+            "the server does not support this: a ttl needs extendedTypesEnabled=true, reconfig an ensemble, some commands a newer release".into()
+        }
+        ErrorCode::AuthFailed => "the server may not support the scheme; digest takes user:password".into(),
+        ErrorCode::ReconfigDisabled => "reconfigEnabled=true in the servers' configuration allows it".into(),
+        ErrorCode::ReconfigInProgress => "another change is in progress; try again later".into(),
+        ErrorCode::NewConfigNoQuorum => "start the new members first, and let them catch up".into(),
+        ErrorCode::EphemeralOnLocalSession => {
+            "localSessionsUpgradingEnabled=true in the servers' configuration allows it".into()
+        }
+        _ => return None,
+    })
+}

@@ -1,0 +1,245 @@
+//! `zebu shell`: reads and modifies ZooKeeper nodes, interactively or from a script.
+//!
+//! Each input line passes through these modules:
+//!
+//! 1. `interactive` reads the line from a terminal, or `batch` reads it from a pipe or file.
+//! 2. `words` splits the line into words.
+//! 3. `command` parses the words, using the command table in `spec`.
+//! 4. `run` executes the command, using the session provided by `zebu_client`.
+//! 5. `sink` prints the results as text or JSON.
+
+mod batch;
+mod command;
+mod complete;
+mod context;
+mod error;
+mod events;
+mod export;
+mod follow;
+mod help;
+mod interactive;
+mod json;
+mod outcome;
+mod quota;
+mod run;
+mod sink;
+mod spec;
+mod subtree;
+mod survey;
+#[cfg(test)]
+mod tests;
+mod text;
+mod transfer;
+mod words;
+mod zk_cli;
+
+use std::ffi::OsString;
+use std::io::{self, BufWriter, IsTerminal, Write};
+use std::os::unix::ffi::OsStringExt;
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use jiff::tz::TimeZone;
+use zebu_client::{Protection, Servers};
+
+use crate::common::exit_codes;
+use crate::common::options::AuthOptions;
+use crate::common::protection::{JavaProperties, ProtectionError, ProtectionOptions};
+use crate::common::source::Browse;
+use command::{Command, UsageError};
+use context::{Announce, Context, Settings};
+use error::ShellError;
+use sink::{ForTerminal, Format, Sink, write_error};
+use words::Word;
+
+/// Read and change a tree: run one command, or open a prompt.
+///
+/// Commands, options and output are the same as in zkCli. If no command is given, the shell opens an interactive prompt
+/// with history and completion. If input is piped in, the shell runs each line as a command.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  zebu shell                                    a prompt, connected to localhost:2181
+  zebu shell -s zk1:2181,zk2:2181/app           several servers; paths are relative to /app
+  zebu shell ls -R /                            one command
+  zebu shell create /app 'hello world'
+  zebu shell --json get /app | jq .stat.version
+  zebu shell tree /app                          also: find, du, cp, mv
+  zebu shell -s old:2181 export /app | zebu shell -s new:2181 import /app
+  zebu shell --from /backup --time '10m ago'    browse the tree of that moment
+  zebu shell addWatch /app                      print changes of /app and below, until interrupted
+  zebu shell < commands.txt                     one command on each line
+  zebu shell --zkcli < commands.txt             the same, with the exit code of the last command
+  zebu shell -s zk1:2281 --trust-store ca.pem --key-store me.pem ls /
+  zebu shell help                               list the commands
+  zebu shell help create                        explain one command
+
+The exit code is 0 if all commands succeeded, 2 if an option is invalid, otherwise 1. After quit it is the exit code of the command
+before. Error messages go to standard error, everything else to standard output.
+
+Scripts for zkCli.sh can keep its options: -server HOST:PORT, -timeout MS, -r, -waitforconnection, -client-configuration FILE.
+With --zkcli the shell also prints zkCli's first lines and returns its exit code, which is that of the last command: earlier
+commands may fail, for example because a node already exists.")]
+pub(crate) struct Shell {
+    /// Servers to connect to, and optionally the node to which all paths are relative.
+    #[arg(
+        short,
+        long = "server",
+        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
+        default_value = "localhost:2181"
+    )]
+    servers: String,
+    /// Session timeout to request, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    timeout: u32,
+    /// Print each command's result as a JSON document. Errors are printed as JSON on standard error.
+    #[arg(long)]
+    json: bool,
+    /// Print the same lines as zkCli.sh, and exit with the code of the last command.
+    #[arg(long, conflicts_with = "json")]
+    zkcli: bool,
+    /// Allow connecting to a server that has lost its quorum and is in read-only mode.
+    #[arg(short = 'r', long)]
+    read_only: bool,
+    /// Maximum response size in bytes, like jute.maxbuffer in the Java client.
+    #[arg(long, value_name = "BYTES", default_value_t = 64 << 20, value_parser = clap::value_parser!(u32).range(1024..=1 << 30))]
+    max_frame: u32,
+    /// Set by -waitforconnection.
+    #[arg(skip)]
+    wait_for_connection: bool,
+    /// A command and its arguments.
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
+    command: Vec<OsString>,
+    #[command(flatten)]
+    auth: AuthOptions,
+    #[command(flatten)]
+    browse: Browse,
+    // Keep this field last. Otherwise, `--help` lists any options declared after it under the TLS and SASL heading.
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+impl Shell {
+    pub(crate) fn run(mut self) -> ExitCode {
+        let format = match (self.json, self.zkcli) {
+            (true, _) => Format::Json,
+            (false, true) => Format::ZkCli,
+            (false, false) => Format::Text,
+        };
+        let ready = self.take_zk_cli_options().and_then(|()| self.ready());
+        let is_ready = ready.is_ok();
+        match ready.and_then(|(settings, servers)| self.run_in(settings, servers, format)) {
+            Ok(code) => code,
+            Err(error) if error.is_broken_pipe() => ExitCode::SUCCESS,
+            Err(error) => {
+                report(&error, format);
+                let is_refused = matches!(&error, ShellError::Protection(error) if error.is_refused_login());
+                if let ShellError::Options(failure) = &error {
+                    return ExitCode::from(failure.code);
+                }
+                // With `--zkcli`, do not use the special exit code for invalid arguments, because zkCli has none.
+                ExitCode::from(match is_ready || is_refused || format == Format::ZkCli {
+                    true => zk_cli::exit_code(&error, format),
+                    false => exit_codes::INVALID_ARGUMENTS.0,
+                })
+            }
+        }
+    }
+
+    /// Checks the options, and reads all keys, certificates and passwords.
+    fn ready(&self) -> Result<(Settings, Servers), ShellError> {
+        let servers = Servers::parse(&self.servers).map_err(UsageError::from)?;
+        let java = self.protection.java_properties()?;
+        // Ignore a `jute.maxbuffer` that is not a number, as Java does.
+        let java_frame_max = java.get("jute.maxbuffer").and_then(|bytes| bytes.parse().ok());
+        let frame_bytes_max = self.max_frame.max(java_frame_max.unwrap_or(0));
+        let settings = Settings {
+            timeout: Duration::from_millis(u64::from(self.timeout)),
+            read_only: self.read_only,
+            frame_bytes_max: usize::try_from(frame_bytes_max).unwrap_or(usize::MAX),
+            wait_for_connection: self.wait_for_connection,
+            protection: self.connect_with(&java)?,
+            digest: self.auth.digest().map_err(ShellError::Options)?,
+            frozen: self.browse.open().map_err(ShellError::Options)?,
+        };
+        Ok((settings, servers))
+    }
+
+    /// Loads the TLS and SASL credentials.
+    ///
+    /// A failed login is an error, except with `--zkcli`, where the shell continues unauthenticated as zkCli does. This
+    /// helps when the Java settings were written for a server and refer to files that the current user cannot read. If
+    /// the user explicitly asked to log in with `--user` or `--jaas`, a failure is always an error.
+    ///
+    /// Source: `ClientCnxn.SendThread.startConnect`.
+    fn connect_with(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {
+        match self.protection.protection(java) {
+            Err(error @ ProtectionError::Login(_)) if self.zkcli && !self.protection.names_a_user() => {
+                // Ignore errors: even if the message cannot be printed, the commands must run.
+                let _ = writeln!(io::stderr(), "{error}; the commands run without a login");
+                self.protection.without_login()
+            }
+            result => result,
+        }
+    }
+
+    fn run_in(self, settings: Settings, servers: Servers, format: Format) -> Result<ExitCode, ShellError> {
+        if self.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() {
+            return interactive::run(settings, servers, format);
+        }
+        if format == Format::ZkCli {
+            // Ignore errors: even if the greeting cannot be printed, the commands must run.
+            let _ = self.greet(&mut io::stdout());
+        }
+        if !self.command.is_empty() {
+            return one_command(self.command, settings, servers, format);
+        }
+        batch::run(settings, servers, format, &mut io::stdin().lock())
+    }
+}
+
+fn one_command(
+    words: Vec<OsString>,
+    settings: Settings,
+    servers: Servers,
+    format: Format,
+) -> Result<ExitCode, ShellError> {
+    let words: Vec<Word> = words.into_iter().map(|word| Word::plain(word.into_vec())).collect();
+    let announce: Announce = match format {
+        Format::ZkCli => zk_cli::announce(),
+        Format::Text | Format::Json => {
+            if let Ok(Some(Command::AddWatch { .. })) = Command::parse(&words) {
+                return follow::run(&words, settings, servers, format, &mut *output()).map(|()| ExitCode::SUCCESS);
+            }
+            // Ignore events, because the shell exits after this single command.
+            Arc::new(|_, _| {})
+        }
+    };
+    let mut context = Context::open(settings, servers, announce)?;
+    context.has_input = true;
+    let mut out = output();
+    let result = context.run_words(&words, &mut Sink::new(format, TimeZone::system(), &mut *out));
+    zk_cli::leave(&mut context, format);
+    result.map(|_| ExitCode::SUCCESS)
+}
+
+/// Returns standard output. If it is a terminal, control characters written to it are escaped.
+fn output() -> Box<dyn Write> {
+    let out = BufWriter::new(io::stdout());
+    if io::stdout().is_terminal() {
+        Box::new(ForTerminal(out))
+    } else {
+        Box::new(out)
+    }
+}
+
+/// Prints an error to standard error. If printing fails, only the exit code reports the error.
+fn report(error: &ShellError, format: Format) {
+    let stderr = io::stderr();
+    let _ = if stderr.is_terminal() {
+        write_error(error, format, &mut ForTerminal(stderr.lock()))
+    } else {
+        write_error(error, format, &mut stderr.lock())
+    };
+}

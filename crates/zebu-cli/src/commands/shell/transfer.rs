@@ -1,0 +1,213 @@
+//! `cp`, `mv`, `export` and `import`.
+
+use std::fs::{self, File};
+use std::io::{self, BufWriter, IsTerminal as _, Read as _, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+
+use indicatif::ProgressBar;
+use serde_json::json;
+use zebu_client::Client;
+use zebu_client::subtree::{self, Action, Existing, Node, Plan, Subtree, SubtreeError, Summary};
+
+use super::command::trees::{Route, Transfer};
+use super::error::{On as _, ShellError, TransferError};
+use super::export;
+use super::outcome::Outcome;
+use super::sink::Sink;
+use crate::common::options::progress;
+use crate::common::path::{Chroot, NodePath};
+
+/// Steps of sequence counters that need no consent. They add about a gigabyte to the servers' logs.
+const COUNTER_STEPS_MAX: u64 = 10_000_000;
+
+/// One transfer, with what it needs of the shell.
+pub(super) struct Job<'a> {
+    pub(super) client: &'a Client,
+    pub(super) chroot: &'a Chroot,
+    pub(super) transfer: &'a Transfer,
+    /// Whether standard input is free for an export, because no commands come from there.
+    pub(super) has_input: bool,
+}
+
+impl Job<'_> {
+    pub(super) fn run(&self, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+        let summary = match &self.transfer.route {
+            Route::Copy(from, to) => self.copy(&self.chroot.full(from), &self.target(to)?)?,
+            Route::Move(from, to) => {
+                let bar = progress("nodes read, written and deleted:", None);
+                let paths = [&*self.chroot.full(from), &*self.target(to)?];
+                subtree::relocate(
+                    self.client,
+                    paths,
+                    self.existing(),
+                    &|plan| self.review(plan),
+                    &|count| bar.inc(count),
+                )?
+            }
+            Route::Import(path, file) => self.import(path.as_ref(), file.as_deref())?,
+            Route::Export(path, Some(file)) => return Ok(sink.put(&self.export_to_file(path, file)?)?),
+            Route::Export(path, None) => {
+                let bar = match io::stdout().is_terminal() {
+                    true => ProgressBar::hidden(),
+                    false => progress("nodes exported:", None),
+                };
+                let (_, ephemeral) = self.export(path, sink.raw(), &bar)?;
+                if ephemeral > 0 {
+                    writeln!(io::stderr(), "ephemeral nodes left out: {ephemeral}")?;
+                }
+                return Ok(());
+            }
+        };
+        Ok(sink.put(&report(&[
+            ("created", "created", summary.created),
+            ("updated", "updated", summary.updated),
+            ("same", "already the same", summary.same),
+            ("kept", "different and kept", summary.kept),
+            ("ephemeral", "ephemeral and left out", summary.ephemeral),
+        ]))?)
+    }
+
+    fn existing(&self) -> Existing {
+        self.transfer.existing.unwrap_or(Existing::Keep)
+    }
+
+    /// Returns the full path of the target of `cp` or `mv`, which must be new unless an option says otherwise.
+    fn target(&self, to: &NodePath) -> Result<String, ShellError> {
+        let full = self.chroot.full(to);
+        if self.transfer.existing.is_none() && self.client.exists(&full, false).reading(&full)?.is_some() {
+            return Err(TransferError::Exists(to.to_string()).into());
+        }
+        Ok(full)
+    }
+
+    fn copy(&self, from: &str, to: &str) -> Result<Summary, ShellError> {
+        if subtree::relative(to, from).is_some() {
+            return Err(SubtreeError::Overlap(from.into(), to.into()).into());
+        }
+        let nodes = subtree::read(self.client, from, self.transfer.acl.as_deref())?;
+        let nodes = progress("nodes read:", None).wrap_iter(nodes);
+        let nodes = nodes.map(|read| read.map(|(node, _)| node.rebased(from, to)));
+        self.write(nodes.collect::<Result<_, _>>()?)
+    }
+
+    /// Reads and checks the whole export before it writes anything.
+    fn import(&self, path: Option<&NodePath>, file: Option<&str>) -> Result<Summary, ShellError> {
+        let name = file.unwrap_or("standard input");
+        let mut bytes = Vec::new();
+        let read = match file {
+            Some(file) => File::open(file).and_then(|mut file| file.read_to_end(&mut bytes)),
+            None if self.has_input && !io::stdin().is_terminal() => io::stdin().read_to_end(&mut bytes),
+            None => return Err(TransferError::NoInput.into()),
+        };
+        let nodes = read
+            .map_err(|error| error.to_string())
+            .and_then(|_| export::parse(bytes));
+        let nodes = nodes.map_err(|reason| TransferError::Import(name.into(), reason))?;
+        let from = nodes.first().map(|root| root.path.clone()).unwrap_or_default();
+        let Some(to) = path.cloned().or_else(|| NodePath::parse(&from).ok()) else {
+            return Ok(Summary::default());
+        };
+        let to = self.chroot.full(&to);
+        let nodes = nodes.into_iter().map(|node| node.rebased(&from, &to)).map(|node| Node {
+            acl: self.transfer.acl.clone().unwrap_or(node.acl),
+            ..node
+        });
+        self.write(nodes.collect())
+    }
+
+    fn write(&self, nodes: Vec<Node>) -> Result<Summary, ShellError> {
+        // A plan would skip these, but here they are the user's nodes under a new path.
+        if let Some(node) = nodes.iter().find(|node| subtree::is_reserved(&node.path)) {
+            return Err(SubtreeError::Reserved(node.path.clone()).into());
+        }
+        let bar = progress("comparing", Some(nodes.len() as u64));
+        let mut plan = Plan::new(self.client, Subtree::new(nodes), self.existing(), &|count| {
+            bar.inc(count)
+        })?;
+        drop(bar);
+        self.review(&mut plan)?;
+        let bar = progress("writing", Some(plan.work()));
+        Ok(plan.apply(self.client, &|count| bar.inc(count))?)
+    }
+
+    /// Rejects a plan that needs a decision of the user.
+    fn review(&self, plan: &mut Plan) -> Result<(), ShellError> {
+        let shown = |path| self.chroot.strip(path).to_owned();
+        if self.transfer.existing.is_none()
+            && let Some(kept) = plan.changes().find(|change| change.action == Action::Kept)
+        {
+            return Err(TransferError::Exists(shown(kept.path)).into());
+        }
+        let steps: u64 = plan.counters().map(|(_, steps)| u64::from(steps)).sum();
+        match (
+            self.transfer.raises_counters,
+            plan.counters().max_by_key(|(_, steps)| *steps),
+        ) {
+            (None, Some((path, _))) if steps > COUNTER_STEPS_MAX => {
+                return Err(TransferError::Counters(shown(path), steps).into());
+            }
+            (Some(false), _) => plan.leave_counters(),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn export_to_file(&self, path: &NodePath, name: &str) -> Result<Outcome, ShellError> {
+        let failed = |source| TransferError::Export(name.into(), source);
+        // An export has secrets and password hashes.
+        let file = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(name)
+            .map_err(failed)?;
+        let counts = self.export(path, &mut BufWriter::new(&file), &progress("nodes exported:", None));
+        let (exported, ephemeral) = counts
+            .and_then(|counts| Ok(file.sync_all().map(|()| counts)?))
+            .map_err(|error| {
+                // Ignore errors: `import` refuses an incomplete file.
+                let _ = fs::remove_file(name);
+                match error {
+                    ShellError::Output(source) => failed(source).into(),
+                    error => error,
+                }
+            })?;
+        Ok(report(&[
+            ("exported", "exported", exported),
+            ("ephemeral", "ephemeral and left out", ephemeral),
+        ]))
+    }
+
+    /// Returns how many nodes were written, and how many ephemeral nodes were not.
+    fn export(&self, path: &NodePath, out: &mut dyn Write, bar: &ProgressBar) -> Result<(u64, u64), ShellError> {
+        let (root, mut exported, mut ephemeral) = (self.chroot.full(path), 0, 0);
+        for read in bar.wrap_iter(subtree::read(self.client, &root, self.transfer.acl.as_deref())?) {
+            let (node, _) = read?;
+            if node.path == root {
+                writeln!(out, "{}", export::HEAD)?;
+            }
+            if node.is_ephemeral() {
+                ephemeral += 1;
+            } else {
+                export::write(node.rebased(&root, path.as_str()), out)?;
+                exported += 1;
+            }
+        }
+        writeln!(out, "{}", export::END)?;
+        out.flush()?;
+        Ok((exported, ephemeral))
+    }
+}
+
+/// Reports counts of nodes, each with its name in JSON and in text. The text omits zeros after the first count.
+fn report(counts: &[(&str, &str, u64)]) -> Outcome {
+    let (mut parts, mut json) = (Vec::new(), json!({}));
+    for (field, words, count) in counts {
+        json[field] = json!(count);
+        if *count > 0 || parts.is_empty() {
+            parts.push(format!("{count} {words}"));
+        }
+    }
+    let text = format!("Nodes: {}", parts.join(", "));
+    Outcome::Report { text, json }
+}

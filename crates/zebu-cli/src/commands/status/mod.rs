@@ -1,0 +1,98 @@
+//! `zebu status`: reports the state of an ensemble of zebu and Java servers.
+
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::Args;
+use zebu_client::{Server, Servers};
+
+use crate::common::ask::Ask;
+use crate::common::exit_codes::Failure;
+use crate::common::protection::ProtectionOptions;
+use report::Report;
+
+/// Show an ensemble's leader, and check that every server is running, is up to date and has the same data.
+///
+/// Queries the servers you name, then the other members of their ensemble. Works with both zebu and Java servers.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  zebu status                                   the ensemble of the server on this machine
+  zebu status zk1:2181,zk2:2182,zk3:2183        all servers, if their ports differ and are not in their list
+  zebu status --json zk1 | jq .problems
+  zebu status --trust-store ca.pem --key-store me.pem zk1:2281    over TLS; all servers have the same port
+
+A server answers all questions with 4lw.commands.whitelist=srvr,mntr,conf,hash in its zoo.cfg; Java allows only srvr by default.
+
+The exit code is 0 if one server leads and all others serve clients, have applied what the leader had applied when it was first asked,
+have equal trees as far as they can be compared, and report no problem themselves. Otherwise it is 1, and each line `problem:` says
+what is wrong and what to do. It is 2 if the arguments are invalid.
+
+If the list of servers has no client port for a server, the port of the first named server is tried.")]
+pub(crate) struct Status {
+    /// Servers to query.
+    #[arg(value_name = "HOST:PORT[,HOST:PORT...]", default_value = "127.0.0.1:2181")]
+    servers: Vec<String>,
+    /// Print one JSON document instead of the table.
+    #[arg(long)]
+    json: bool,
+    /// Time limit for each answer, and for servers to catch up with the leader, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    timeout: u32,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+impl Status {
+    pub(crate) fn run(&self) -> ExitCode {
+        let ready = self
+            .parse_servers()
+            .and_then(|servers| Ok((servers, Ask::with_login(&self.protection, self.timeout)?)));
+        let (servers, ask) = match ready {
+            Ok(ready) => ready,
+            Err(failure) => {
+                eprintln!("error: {}", failure.text);
+                return ExitCode::from(failure.code);
+            }
+        };
+        let report = check_ensemble(&ask, &servers);
+        let text = if self.json { report.json() } else { report.text() };
+        // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
+        // still correct.
+        let _ = io::stdout().write_all(text.as_bytes());
+        match report.is_healthy() {
+            true => ExitCode::SUCCESS,
+            false => ExitCode::FAILURE,
+        }
+    }
+
+    fn parse_servers(&self) -> Result<Vec<Server>, Failure> {
+        let mut servers = Vec::new();
+        for text in &self.servers {
+            let named = Servers::parse(text)?;
+            if !named.chroot.is_empty() {
+                return Err(Failure::of_arguments(format!(
+                    "{text}: the status of servers does not depend on a path; leave out {}",
+                    named.chroot
+                )));
+            }
+            for server in named.servers {
+                if !servers.contains(&server) {
+                    servers.push(server);
+                }
+            }
+        }
+        Ok(servers)
+    }
+}
+
+/// Queries the named servers and the other members of their ensemble, and checks the responses.
+fn check_ensemble(ask: &Ask, named: &[Server]) -> Report {
+    let (list, mut seen) = ask.discover(named);
+    let target = ask.settle(&mut seen);
+    let reasons = ask.reasons_for_not_serving(&seen);
+    Report::new(list, seen, target).with_problems(reasons)
+}

@@ -1,0 +1,89 @@
+//! `zebu word`: sends a single four-letter command. This is useful for scripts on machines without `nc`.
+
+use std::io::{self, Write as _};
+use std::process::ExitCode;
+
+use clap::Args;
+use zebu_client::Servers;
+use zebu_client::words;
+
+use crate::common::ask::Ask;
+use crate::common::exit_codes::Failure;
+use crate::common::protection::ProtectionOptions;
+
+/// Send a four-letter word to a server, and print the answer.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  zebu word ruok                    check that the local server is running
+  zebu word srvr zk1:2181
+  zebu word mntr zk1:2181 | grep zk_server_state
+  zebu word srvr zk1:2281 --trust-store ca.pem --key-store me.pem
+
+The exit code is 0 if the server answers, 1 if it cannot be reached, does not serve clients, or does not allow the word,
+and 2 if the arguments are invalid.")]
+pub(crate) struct Word {
+    /// The four-letter word; the server's 4lw.commands.whitelist must allow it.
+    word: String,
+    /// The server's address for clients.
+    #[arg(value_name = "HOST:PORT", default_value = "localhost:2181")]
+    server: String,
+    /// Time limit for the answer, in milliseconds.
+    #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    timeout: u32,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+impl Word {
+    pub(crate) fn run(&self) -> ExitCode {
+        match self.answer() {
+            Ok(text) => {
+                // Ignore write errors, so that a closed output stream does not change the exit code.
+                let _ = io::stdout().write_all(&text);
+                match words::is_refusal(&String::from_utf8_lossy(&text)) {
+                    true => ExitCode::FAILURE,
+                    false => ExitCode::SUCCESS,
+                }
+            }
+            Err(failure) => {
+                let _ = writeln!(io::stderr(), "error: {}", failure.text);
+                ExitCode::from(failure.code)
+            }
+        }
+    }
+
+    fn answer(&self) -> Result<Vec<u8>, Failure> {
+        if self.word.len() != 4 {
+            let text = format!("{:?} is not a four-letter word", self.word);
+            return Err(Failure::of_arguments(text));
+        }
+        let named = Servers::parse(&self.server)?;
+        let [server] = &named.servers[..] else {
+            let text = format!("{}: name exactly one server", self.server);
+            return Err(Failure::of_arguments(text));
+        };
+        let ask = Ask::without_login(&self.protection, self.timeout)?;
+        // If TLS is off, suggest turning it on in error messages. Sending plaintext to a TLS port results in a timeout
+        // or a closed connection, which gives the user no clue about the cause.
+        let hint = match ask.protection.tls {
+            None => ". A port for TLS needs --trust-store",
+            Some(_) => "",
+        };
+        let answer = ask.send(server, &self.word).map_err(|error| {
+            let hint = if error.kind() == io::ErrorKind::TimedOut {
+                hint
+            } else {
+                ""
+            };
+            Failure::of_server(format!("{server} does not answer {}: {error}{hint}", self.word))
+        })?;
+        // An empty response is an error, except for `hash`: the server may not have recorded any digests yet.
+        if answer.is_empty() && self.word != "hash" {
+            return Err(Failure::of_server(format!(
+                "{server} closed the connection without an answer to {}{hint}",
+                self.word
+            )));
+        }
+        Ok(answer)
+    }
+}

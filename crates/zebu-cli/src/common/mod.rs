@@ -1,0 +1,17 @@
+//! What several commands share. Nothing here imports a command.
+
+pub(crate) mod acl;
+pub(crate) mod ask;
+pub(crate) mod control;
+pub(crate) mod date;
+pub(crate) mod exit_codes;
+pub(crate) mod log;
+pub(crate) mod options;
+pub(crate) mod path;
+pub(crate) mod processes;
+pub(crate) mod protection;
+pub(crate) mod size;
+pub(crate) mod snapshot;
+pub(crate) mod source;
+pub(crate) mod text;
+pub(crate) mod verdict;

@@ -1,0 +1,64 @@
+//! Prints text that comes from servers, clients and files.
+
+use std::fmt::Display;
+use std::io::{self, Write as _};
+
+/// Escapes control characters, so that foreign text cannot inject extra lines or terminal escape sequences.
+pub(crate) fn one_line(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c.is_control() {
+            true => shown.extend(c.escape_default()),
+            false => shown.push(c),
+        }
+    }
+    shown
+}
+
+/// Replaces control characters and invalid UTF-8 with `\xNN`.
+pub(crate) fn visible(bytes: &[u8]) -> Vec<u8> {
+    let mut shown = Vec::with_capacity(bytes.len());
+    for chunk in bytes.utf8_chunks() {
+        for c in chunk.valid().chars() {
+            if c.is_control() && !matches!(c, '\n' | '\t') {
+                shown.extend(format!("\\x{:02x}", u32::from(c)).bytes());
+            } else {
+                shown.extend(c.encode_utf8(&mut [0; 4]).bytes());
+            }
+        }
+        for byte in chunk.invalid() {
+            shown.extend(format!("\\x{byte:02x}").bytes());
+        }
+    }
+    shown
+}
+
+/// Escapes the control characters in a string as `\xNN`, except for line feeds and tabs.
+pub(crate) fn visible_text(text: &str) -> String {
+    String::from_utf8_lossy(&visible(text.as_bytes())).into_owned()
+}
+
+/// Returns one line for each row, with aligned columns.
+pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
+    let mut widths = [0; N];
+    for row in rows {
+        for (width, cell) in widths.iter_mut().zip(row) {
+            *width = cell.chars().count().max(*width);
+        }
+    }
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}"));
+        let line = cells.collect::<Vec<_>>().join("  ");
+        text.push_str(line.trim_end());
+        text.push('\n');
+    }
+    text
+}
+
+/// Prints a message of the command `name`. Standard output belongs to the program.
+pub(crate) fn say(name: &str, text: impl Display) {
+    let line = visible_text(&format!("zebu {name}: {text}\n"));
+    // Ignore errors: the program must be supervised even if nobody reads the messages.
+    let _ = io::stderr().write_all(line.as_bytes());
+}

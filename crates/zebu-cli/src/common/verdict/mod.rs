@@ -1,0 +1,529 @@
+//! Diagnoses problems in an ensemble, and suggests solutions.
+
+pub(crate) mod trees;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use zebu_client::Server;
+use zebu_client::words::{Level, Mode, Refusal, Served, Zxid, clean};
+use zebu_proto::Sid;
+use zebu_proto::quorum::QuorumConfig;
+
+use super::ask::Seen;
+
+const READS_ONLY: &str =
+    "has no leader and serves reads only: start a quorum of the servers, and check their connections";
+
+/// The result of checking an ensemble.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Verdict {
+    /// The problems, each with a suggested solution. Empty if the ensemble is healthy.
+    pub(crate) problems: Vec<String>,
+    /// Conditions under which a server still works, each with a suggested solution.
+    pub(crate) warnings: Vec<String>,
+    /// Other facts that the user should know.
+    pub(crate) notes: Vec<String>,
+    /// Whether some servers in the server list were not queried.
+    pub(crate) is_partial: bool,
+    /// Whether the user chose which servers to check. If so, unqueried servers are reported as a note rather than a
+    /// problem.
+    has_selection: bool,
+}
+
+/// Finds the ensemble member that corresponds to a queried server. Matches by the id that the server reported, by
+/// client address, or by host name. The host name is used only if no other member or queried server is on the same
+/// host.
+pub(crate) fn member_of(list: &QuorumConfig, seen: &[Seen], index: usize) -> Option<Sid> {
+    let one = &seen[index];
+    if let Ok(configured) = &one.configured {
+        return configured.sid.map(Sid).filter(|sid| list.members.contains_key(sid));
+    }
+    let by_client = list.members.iter().find(|(sid, _)| {
+        let client = client_of(list, **sid);
+        client.is_some_and(|client| client == one.server)
+    });
+    if let Some((sid, _)) = by_client {
+        return Some(*sid);
+    }
+    let is_alone = seen
+        .iter()
+        .filter(|other| other.server.host() == one.server.host())
+        .count()
+        == 1;
+    let has_host = |sid: &&Sid| {
+        let mut addresses = list.members[*sid].addresses.iter();
+        addresses.any(|address| address.host == one.server.host())
+    };
+    let hosts: Vec<&Sid> = list.members.keys().filter(has_host).collect();
+    match hosts[..] {
+        [sid] if is_alone => Some(*sid),
+        _ => None,
+    }
+}
+
+/// Returns a member's client address, if the server list contains it.
+pub(crate) fn client_of(list: &QuorumConfig, sid: Sid) -> Option<Server> {
+    let member = list.members.get(&sid)?;
+    let client = member.client.as_ref()?;
+    let host = match client.is_wildcard() {
+        true => &member.addresses.first()?.host,
+        false => &client.host,
+    };
+    Some(Server::new(host, client.port))
+}
+
+/// A member whose client port is known.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Known {
+    /// The member's id in the server list, if known.
+    pub(crate) sid: Option<Sid>,
+    pub(crate) port: u16,
+}
+
+/// Returns the client addresses at which to query the ensemble's members.
+///
+/// Some ports have to be guessed, because the membership list omits TLS-only ports and may omit other client ports. If
+/// a member has no listed port, or `only_tls` is set, the guess is the port of another member (`known`), since
+/// ensembles usually use the same port on every host.
+pub(crate) fn likely_clients(
+    list: &QuorumConfig,
+    sids: impl IntoIterator<Item = Sid>,
+    known: Option<Known>,
+    only_tls: bool,
+) -> Vec<Server> {
+    let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
+    let guess = |sid: Sid| {
+        let (host_here, known) = (host(sid)?, known?);
+        // Two servers on the same host cannot share a port, so make no guess if this member runs on the same host as
+        // the member whose port is known.
+        let is_taken = known.sid.and_then(host) == Some(host_here);
+        (!is_taken).then(|| Server::new(host_here, known.port))
+    };
+    let mut servers = Vec::new();
+    for sid in sids {
+        let listed = client_of(list, sid).filter(|_| !only_tls);
+        let server = listed.or_else(|| guess(sid));
+        servers.extend(server.filter(|server| !servers.contains(server)));
+    }
+    servers
+}
+
+/// Returns the leader, or `None` if there is none or several servers claim to be the leader.
+pub(crate) fn leader(seen: &[Seen]) -> Option<(&Seen, &Served)> {
+    let mut leaders = leaders(seen);
+    leaders.next().filter(|_| leaders.next().is_none())
+}
+
+fn leaders(seen: &[Seen]) -> impl Iterator<Item = (&Seen, &Served)> {
+    let served = seen.iter().filter_map(|one| Some((one, one.served.as_ref().ok()?)));
+    served.filter(|(_, served)| served.mode == Mode::Leader)
+}
+
+/// Analyzes the servers' responses. `target` is the zxid that the leader reported when it was first queried; the other
+/// servers are expected to reach it.
+pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
+    judge_into(Verdict::default(), list, seen, target)
+}
+
+/// Analyzes the responses from the servers that the user selected. The ensemble's remaining members are mentioned in a
+/// note, and do not count as a problem.
+pub(crate) fn judge_selection(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
+    let verdict = Verdict {
+        has_selection: true,
+        ..Verdict::default()
+    };
+    judge_into(verdict, list, seen, target)
+}
+
+fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
+    let is_ensemble = leaders(seen).next().is_some() || seen.iter().any(follows);
+    if list.members.is_empty() && verdict.has_selection && is_ensemble {
+        verdict.selection_without_list(seen, target);
+    } else if list.members.is_empty() {
+        verdict.without_list(seen);
+    } else {
+        verdict.leaders(list, seen);
+        verdict.members(list, seen);
+        verdict.lists(seen);
+        if let Some((leader, served)) = leader(seen) {
+            verdict.synchronization(list, seen, leader, target.unwrap_or(served.zxid));
+        }
+    }
+    trees::judge(list, seen, &mut verdict);
+    verdict.conditions(seen);
+    verdict.words(seen);
+    verdict
+}
+
+impl Verdict {
+    fn problem(&mut self, text: String) {
+        self.problems.push(text);
+    }
+
+    fn note(&mut self, text: String) {
+        self.notes.push(text);
+    }
+
+    /// Reports that some members were not queried. This is normally a problem. It is only a note if the user chose
+    /// which servers to check, or if none of the unqueried members has a listed client port (`is_excused`).
+    fn unasked(&mut self, text: String, is_excused: bool) {
+        self.is_partial = true;
+        match is_excused || self.has_selection {
+            true => self.note(text),
+            false => self.problem(text),
+        }
+    }
+
+    /// Checks the servers when none of them has reported a membership list. This is a problem unless the only server
+    /// queried is a standalone server.
+    fn without_list(&mut self, seen: &[Seen]) {
+        for one in seen {
+            match &one.served {
+                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Ok(served) if served.mode == Mode::Standalone => {}
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
+                Ok(_) => self.problem(format!(
+                    "{} does not report which servers belong to its ensemble: write \
+                     4lw.commands.whitelist=srvr,mntr,conf,hash into its zoo.cfg, or let clients read /zookeeper/config",
+                    one.server
+                )),
+            }
+        }
+        if let [first, .., last] = seen
+            && self.problems.is_empty()
+        {
+            self.problem(format!(
+                "{} and {} are standalone servers, not an ensemble: ask one at a time",
+                first.server, last.server
+            ));
+        }
+    }
+
+    /// Checks the servers that the user selected, if none of them answers `conf`. This is Java ZooKeeper's default.
+    fn selection_without_list(&mut self, seen: &[Seen], target: Option<Zxid>) {
+        let text = "no server reports which servers belong to its ensemble: only the named ones were checked";
+        self.unasked(text.to_owned(), true);
+        for one in seen {
+            match one.served.as_ref().map(|served| served.mode) {
+                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Ok(Mode::ReadOnly) => self.problem(format!("{} {READS_ONLY}", one.server)),
+                Ok(Mode::Standalone) => self.standalone(one),
+                Ok(Mode::Leader | Mode::Follower | Mode::Observer) => {}
+            }
+        }
+        let list = QuorumConfig::default();
+        self.leaders(&list, seen);
+        if let Some((leader, served)) = leader(seen) {
+            self.synchronization(&list, seen, leader, target.unwrap_or(served.zxid));
+        }
+    }
+
+    fn standalone(&mut self, one: &Seen) {
+        self.problem(format!(
+            "{} runs standalone: if it belongs to the ensemble, add the server.N lines of all members to its zoo.cfg and \
+             restart it",
+            one.server
+        ));
+    }
+
+    fn leaders(&mut self, list: &QuorumConfig, seen: &[Seen]) {
+        let names: Vec<String> = leaders(seen).map(|(one, _)| one.server.to_string()).collect();
+        if names.len() > 1 {
+            self.problem(format!(
+                "{} all report that they lead: ask again; if this persists, some of them belong to another ensemble",
+                names.join(" and ")
+            ));
+        }
+        if !names.is_empty() {
+            return;
+        }
+        let sids: BTreeSet<Sid> = (0..seen.len())
+            .filter_map(|index| member_of(list, seen, index))
+            .collect();
+        let nameless = (0..seen.len())
+            .filter(|index| is_nameless(&seen[*index]) && member_of(list, seen, *index).is_none())
+            .map(|index| &seen[index]);
+        let nameless: Vec<&Seen> = nameless.collect();
+        if list.members.is_empty() || sids.len() + nameless.len() < list.members.len() {
+            match seen.iter().find(|one| follows(one)) {
+                Some(one) => self.note(format!("{} follows a leader that was not queried", one.server)),
+                None => self.problem(
+                    "no queried server leads, and not all servers of the ensemble were queried: name all of them"
+                        .to_owned(),
+                ),
+            }
+            return;
+        }
+        let voters = list.participants().count();
+        let there: BTreeSet<Sid> = (0..seen.len())
+            .filter(|index| !matches!(seen[*index].served, Err(Refusal::Silent(_))))
+            .filter_map(|index| member_of(list, seen, index))
+            .filter(|sid| list.is_participant(*sid))
+            .collect();
+        let count = there.len();
+        let may_be_more = nameless
+            .iter()
+            .any(|one| !matches!(one.served, Err(Refusal::Silent(_))));
+        self.problem(if may_be_more || list.contains_quorum(&there) {
+            "no server leads, although enough voters answer: ask again in some seconds; if this persists, check their logs \
+             and the connections between their quorum and election ports"
+                .to_owned()
+        } else {
+            format!("no server leads: only {count} of {voters} voters answer, which is not a quorum; start the others")
+        });
+    }
+
+    /// Checks that all members are serving clients. Also reports queried servers that are not members.
+    fn members(&mut self, list: &QuorumConfig, seen: &[Seen]) {
+        let sids: Vec<Option<Sid>> = (0..seen.len()).map(|index| member_of(list, seen, index)).collect();
+        let unasked = || list.members.keys().filter(|sid| !sids.contains(&Some(**sid)));
+        let missing = unasked().count();
+        // A member without a listed client port can be queried only if the user supplies its address. If all unqueried
+        // members lack a port, do not report them as a problem.
+        let has_no_ports = unasked().all(|sid| client_of(list, *sid).is_none());
+        let nameless = seen
+            .iter()
+            .zip(&sids)
+            .filter(|(one, sid)| sid.is_none() && is_nameless(one));
+        let nameless: Vec<&Seen> = nameless.map(|(one, _)| one).collect();
+        let serving: Vec<String> = nameless
+            .iter()
+            .filter(|one| one.served.is_ok())
+            .map(|one| one.server.to_string())
+            .collect();
+        if nameless.len() < missing && !nameless.is_empty() {
+            let text = format!(
+                "{} servers of the list were not queried: name the client addresses of all servers",
+                missing - nameless.len()
+            );
+            self.unasked(text, has_no_ports);
+        } else if missing > 0 && !serving.is_empty() {
+            self.note(format!(
+                "{} do not report their server numbers; assumed to be the remaining members of the list",
+                serving.join(", ")
+            ));
+        }
+        for (sid, member) in &list.members {
+            let Some(index) = sids.iter().position(|found| found.as_ref() == Some(sid)) else {
+                if !nameless.is_empty() {
+                    continue;
+                }
+                let host = member.addresses.first().map_or("", |address| &address.host);
+                let host = clean(host);
+                let text = match client_of(list, *sid) {
+                    Some(_) => {
+                        format!("server.{sid} at {host} was not queried: name its client address as well")
+                    }
+                    None => format!(
+                        "server.{sid} at {host} was not queried, since the list of servers does not contain its client port: \
+                         name its client address as well"
+                    ),
+                };
+                self.unasked(text, has_no_ports);
+                continue;
+            };
+            match &seen[index].served {
+                Ok(served) if served.mode == Mode::Standalone => self.problem(format!(
+                    "{}, server.{sid}, runs standalone: add the server.N lines of all members to its zoo.cfg and restart it",
+                    seen[index].server
+                )),
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!(
+                    "{}, server.{sid}, {READS_ONLY}",
+                    seen[index].server
+                )),
+                Ok(_) => {}
+                Err(refusal) => self.problem(format!("{}, server.{sid}, {}", seen[index].server, advice(refusal))),
+            }
+        }
+        for (one, _) in seen.iter().zip(&sids).filter(|(_, sid)| sid.is_none()) {
+            match &one.served {
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
+                Ok(served) if served.mode == Mode::Standalone && is_nameless(one) && missing > 0 => self.standalone(one),
+                Ok(_) if is_nameless(one) && missing > 0 => {}
+                Ok(_) => self.note(format!(
+                    "{} is not in the list of servers: it was removed, is about to join, or belongs to another ensemble",
+                    one.server
+                )),
+                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+            }
+        }
+    }
+
+    fn lists(&mut self, seen: &[Seen]) {
+        let known = seen.iter().filter_map(|one| {
+            let configured = one.configured.as_ref().ok()?;
+            (!configured.list.members.is_empty()).then_some((one, &configured.list))
+        });
+        let mut known = known.peekable();
+        let Some((first, list)) = known.next() else { return };
+        for (other, theirs) in known {
+            // Compare the lists by their members rather than their versions. A version number is meaningful only if the
+            // ensemble uses dynamic reconfiguration.
+            if !completed(list, theirs).has_same_servers(&completed(theirs, list)) {
+                self.problem(format!(
+                    "{} and {} have different lists of servers, with versions {} and {}: ask again; if this persists, one of \
+                     them has lost contact with the others, or their zoo.cfg files differ",
+                    first.server, other.server, list.version, theirs.version
+                ));
+            }
+        }
+    }
+
+    fn synchronization(&mut self, list: &QuorumConfig, seen: &[Seen], leader: &Seen, target: Zxid) {
+        for (index, one) in seen.iter().enumerate() {
+            let Ok(served) = &one.served else { continue };
+            let is_other = member_of(list, seen, index).is_none() && !is_nameless(one);
+            if follows(one) && !is_other && served.zxid.epoch() > target.epoch() {
+                self.problem(format!(
+                    "{} follows a later leader than {}: ask again; if this persists, they belong to different ensembles",
+                    one.server, leader.server
+                ));
+            }
+            if served.zxid >= target || is_other {
+                continue;
+            }
+            // If the leader's epoch has no transactions yet, the server is not lagging. Followers keep reporting a zxid
+            // from an earlier epoch until they receive the first transaction of the new one.
+            if target.counter() == 0 {
+                self.note(format!("epoch {} has no transaction yet", target.epoch()));
+                continue;
+            }
+            self.problem(format!(
+                "{} is at {}, but the leader was already at {target}: wait; if the server does not catch up, check its log and \
+                 its disk",
+                one.server, served.zxid
+            ));
+        }
+        self.notes.dedup();
+        let voters = list.participants().count() as u64;
+        // Expect every voter except the leader to be a follower. If the leader is not itself a voter, this count is one
+        // too low, so one missing follower would go unnoticed.
+        let expected = voters.saturating_sub(1);
+        match leader.monitored.as_ref().map(|monitored| monitored.synced_voters) {
+            Ok(Some(synced)) if synced < expected => self.problem(format!(
+                "{} leads, but only {synced} of {expected} followers are synchronized: wait, then check the log of the missing \
+                 one",
+                leader.server
+            )),
+            Ok(_) => {}
+            Err(_) => self.note(format!(
+                "{} does not report how many followers are synchronized; only the applied transactions were compared",
+                leader.server
+            )),
+        }
+    }
+
+    /// Reports what the servers say is wrong with themselves.
+    fn conditions(&mut self, seen: &[Seen]) {
+        for one in seen {
+            for condition in one.served.iter().flat_map(|served| &served.conditions) {
+                let text = format!("{}: {}", one.server, condition.text);
+                match condition.level {
+                    Level::NotReady | Level::Problem => self.problem(text),
+                    Level::Warning => self.warnings.push(text),
+                }
+            }
+            if one.monitored.as_ref().is_ok_and(|monitored| monitored.is_disk_full) && !reports(one, "disk") {
+                self.problem(format!(
+                    "{}: the disk is nearly full; delete other files, run zebu purge, or enlarge the volume",
+                    one.server
+                ));
+            }
+        }
+    }
+
+    fn words(&mut self, seen: &[Seen]) {
+        for one in seen.iter().filter(|one| one.served.is_ok()) {
+            // These two words read the data directory, so they hang with its disk.
+            let mut refusals = one
+                .monitored
+                .as_ref()
+                .err()
+                .into_iter()
+                .chain(one.configured.as_ref().err());
+            if refusals.any(|refusal| matches!(refusal, Refusal::Silent(_) | Refusal::NotServing)) {
+                self.problem(format!(
+                    "{} answered srvr, but then stopped answering or serving: ask again; if this persists, check its disk and \
+                     its log",
+                    one.server
+                ));
+                continue;
+            }
+            let words = [
+                ("mntr", one.monitored.as_ref().err()),
+                ("conf", one.configured.as_ref().err()),
+                ("hash", one.digests.as_ref().err()),
+            ];
+            let unanswered = words.iter().filter(|(_, refusal)| refusal.is_some());
+            let unanswered: Vec<&str> = unanswered.map(|(word, _)| *word).collect();
+            if !unanswered.is_empty() {
+                self.note(format!(
+                    "{} does not answer {}: for a complete check write 4lw.commands.whitelist=srvr,mntr,conf,hash into its zoo.cfg",
+                    one.server,
+                    unanswered.join(", ")
+                ));
+            }
+        }
+    }
+}
+
+fn follows(one: &Seen) -> bool {
+    let served = one.served.as_ref();
+    served.is_ok_and(|served| matches!(served.mode, Mode::Follower | Mode::Observer))
+}
+
+/// Returns whether the server's id is unknown because the `conf` query failed. Such a server can be matched to an
+/// ensemble member only by its address or host name.
+const fn is_nameless(one: &Seen) -> bool {
+    one.configured.is_err()
+}
+
+/// Returns whether a condition that the server reports contains these words.
+pub(super) fn reports(one: &Seen, words: &str) -> bool {
+    let mut conditions = one.served.iter().flat_map(|served| &served.conditions);
+    conditions.any(|condition| condition.text.contains(words))
+}
+
+/// Returns `list` with what it leaves open taken from `other`. In containers, each server's own line usually has the
+/// host `0.0.0.0`, and sometimes only that line has a client port.
+fn completed(list: &QuorumConfig, other: &QuorumConfig) -> QuorumConfig {
+    let mut list = list.clone();
+    for (sid, member) in &mut list.members {
+        let Some(theirs) = other.members.get(sid) else { continue };
+        for (address, theirs) in member.addresses.iter_mut().zip(&theirs.addresses) {
+            if is_wildcard(&address.host) {
+                address.host.clone_from(&theirs.host);
+            }
+        }
+        if member.client.is_none() {
+            member.client.clone_from(&theirs.client);
+        }
+    }
+    list
+}
+
+/// Returns whether a host is `0.0.0.0` or `::`.
+pub(crate) fn is_wildcard(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified())
+}
+
+fn advice(refusal: &Refusal) -> String {
+    match refusal {
+        Refusal::Silent(why) => format!(
+            "does not answer ({}): start it, or remove it from the ensemble if it will not return",
+            clean(why)
+        ),
+        Refusal::NotServing => {
+            "does not serve clients: it looks for a leader, or is being synchronized; ask again, and check its log if this persists"
+                .to_owned()
+        }
+        Refusal::NotAllowed => {
+            "does not answer srvr: write 4lw.commands.whitelist=srvr,mntr,conf,hash into its zoo.cfg".to_owned()
+        }
+        Refusal::Nonsense(text) if text.is_empty() => {
+            "closes the connection without an answer: is this its client port? A port for TLS needs --trust-store".to_owned()
+        }
+        Refusal::Nonsense(text) => format!("does not answer like a ZooKeeper server ({text:?}): is this its client port?"),
+    }
+}
