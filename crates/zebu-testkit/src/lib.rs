@@ -9,6 +9,7 @@
 //! | [`plant`] | inserts violations into a correct history, to prove that the checker finds them |
 //! | [`tree`] | reads the complete tree of a server, and compares the trees of two servers |
 //! | [`server`], [`ensemble`] | run zebu and Java ZooKeeper as processes, standalone or as an ensemble |
+//! | [`http`], [`superuser`] | an HTTP client; the login that suites give to their servers |
 //! | [`random`] | random choices from a seed |
 //! | [`socket`], [`wait`] | plain sockets and waits that fail a `#[test]` instead of letting it hang |
 //! | [`captured_log`], [`generated_page`] | what a unit test has logged; checks of the generated tables in `docs/` |
@@ -22,6 +23,7 @@ pub mod client;
 pub mod ensemble;
 pub mod generated_page;
 pub mod history;
+pub mod http;
 pub mod java;
 pub mod load;
 pub mod plant;
@@ -30,6 +32,7 @@ pub mod process;
 pub mod random;
 pub mod server;
 pub mod socket;
+pub mod superuser;
 pub mod tree;
 pub mod wait;
 pub mod workspace;

@@ -185,6 +185,36 @@ impl Drop for Process {
     }
 }
 
+/// The resident memory of a process.
+#[derive(Clone, Copy, Debug)]
+pub struct Memory {
+    /// Resident now, with shared pages counted in full (`VmRSS`).
+    pub resident_kib: u64,
+    /// The most that has ever been resident (`VmHWM`).
+    pub peak_kib: u64,
+    /// The part of `resident_kib` that is mapped from files, such as the program itself (`RssFile`).
+    pub files_kib: u64,
+}
+
+impl Memory {
+    /// Reads the figures from `/proc`.
+    ///
+    /// # Errors
+    /// If the process has ended.
+    pub fn of(pid: u32) -> Result<Self> {
+        let status = fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        let kib = |key: &str| status.split_once(key)?.1.split_whitespace().next()?.parse().ok();
+        let read = || {
+            Some(Self {
+                resident_kib: kib("VmRSS:")?,
+                peak_kib: kib("VmHWM:")?,
+                files_kib: kib("RssFile:")?,
+            })
+        };
+        read().with_context(|| format!("cannot read the memory of process {pid}: it has ended"))
+    }
+}
+
 /// Sends a four-letter command and returns the complete response.
 ///
 /// # Errors
@@ -263,6 +293,20 @@ mod tests {
         let pid = Pid::from_raw(i32::try_from(process.pid()).unwrap()).unwrap();
         drop(process);
         assert!(rustix::process::test_kill_process(pid).is_err());
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn memory_is_known_until_the_process_ends() {
+        let memory = Memory::of(std::process::id()).unwrap();
+        assert!(
+            0 < memory.files_kib && memory.files_kib < memory.resident_kib,
+            "{memory:?}"
+        );
+        assert!(memory.resident_kib <= memory.peak_kib, "{memory:?}");
+        let (mut process, _dir) = shell("exit 0");
+        process.wait(Duration::from_secs(10)).unwrap();
+        assert!(Memory::of(process.pid()).is_err());
     }
 
     #[test]
