@@ -1,5 +1,5 @@
 //! Switches a running ensemble from no server-to-server authentication to mandatory SASL. Servers are restarted one at
-//! a time, as `docs/security.md` describes, and clients notice nothing but lost connections.
+//! a time, as `docs/tls.md` and `docs/sasl.md` describe, and clients notice nothing but lost connections.
 
 use std::fs::OpenOptions;
 use std::io::Write as _;

@@ -92,7 +92,7 @@ pub(super) static KEYS: &[Key] = &[
     flag("admin.restore.enabled", Prefixed, |d, on| {
         d.config.admin.restore_enabled = on;
     })
-    .about("true: clients of the admin port can replace all data with a snapshot, see admin.md"),
+    .about("true: clients of the admin port can replace all data with a snapshot, see snapshots.md"),
     text("console.nodes", Prefixed, "all, local or off", |d, text| {
         d.config.admin.console_nodes = Some(ConsoleNodes::parse(text)?);
         Some(())

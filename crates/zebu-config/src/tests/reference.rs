@@ -1,5 +1,5 @@
 //! Checks that every key in the key table is documented in `docs/configuration.md` (whose key lists are generated) or
-//! `docs/security.md`.
+//! `docs/security-settings.md`.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -137,7 +137,7 @@ fn generated() -> String {
     [
         section(
             "Supported keys",
-            "`–` in the second column: there is no limit or no value. Setups with TLS and SASL are in [security.md](security.md).\n\n\
+            "`–` in the second column: there is no limit or no value. TLS and SASL have [their own tables](security-settings.md).\n\n\
              | Key | Default | Values or unit | Meaning |\n|---|---|---|---|",
             supported,
         ),
@@ -176,9 +176,8 @@ fn every_supported_key_has_a_description() {
 
 #[test]
 fn security_page_describes_every_key_for_tls_and_sasl_once() {
-    let page = std::fs::read_to_string(path_of("security.md")).expect("the page exists");
-    let (_, settings) = page.split_once("\n## Settings\n").expect("the page has the tables");
-    let cells = settings
+    let page = std::fs::read_to_string(path_of("security-settings.md")).expect("the page exists");
+    let cells = page
         .lines()
         .filter_map(|line| line.strip_prefix("| `")?.split_once("` | "));
     let names = cells.flat_map(|(cell, _)| cell.split("`, `"));
@@ -190,7 +189,7 @@ fn security_page_describes_every_key_for_tls_and_sasl_once() {
     for key in security_keys() {
         assert!(
             described.contains(key.name),
-            "docs/security.md does not describe {}",
+            "docs/security-settings.md does not describe {}",
             key.name
         );
     }
