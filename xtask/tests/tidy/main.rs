@@ -5,6 +5,7 @@
 //! - [`modules`]: every source file belongs to a program or library;
 //! - [`imports`]: the server's folders import each other in one order, and their modules have no import cycles;
 //! - [`log_targets`]: the server's log targets do not depend on where a file lies;
+//! - [`manual`]: the table of contents is complete, and links and names of pages lead somewhere;
 //! - [`text`]: text that must not appear in any project file.
 //!
 //! Each check returns a list of findings, each naming the offending file or crate. An empty list passes.
@@ -14,6 +15,7 @@
 mod crates;
 mod imports;
 mod log_targets;
+mod manual;
 mod modules;
 mod purity;
 mod text;
