@@ -23,6 +23,7 @@ use crate::write::{Content, Create, Operation, Operations};
 use crate::{Changes, DecodedWrite, Outcome, Rights, Settings, Tree, access, digest, quota};
 
 mod exact;
+mod raise;
 mod records;
 mod sessions;
 
@@ -346,6 +347,11 @@ impl Pending {
             Operation::SetData { content, version } => self.set_data(tree, context, content, version, &mut known),
             Operation::SetAcl { path, acl, version } => self.set_acl(tree, context, path, &acl, version),
             Operation::Check { path, version } => self.check_version_of(tree, context, path, version),
+            // Servers apply a check without looking at the tree.
+            Operation::Floor(_) => check(context.session_is_live, ErrorCode::SessionExpired).map(|()| Txn::Check {
+                path: "/".to_owned(),
+                version: 0,
+            }),
             Operation::Read => Err(ErrorCode::MarshallingError),
         }?;
         self.known.push_back((context.zxid, known));
@@ -567,11 +573,19 @@ impl Pending {
     fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, operations: Vec<Operation>) -> Txn {
         let len = operations.len();
         let mut elements = Vec::with_capacity(len);
+        let mut next_floor = None;
         for mut operation in operations {
+            let floor = next_floor.take();
             if let Operation::Create(create) = &mut operation {
                 (create.op, create.ttl_ms) = inside_multi(create, tree.settings());
+            } else if let Operation::Floor(floor) = operation {
+                next_floor = Some(floor);
             }
-            match self.operation(tree, context, operation) {
+            let mut prepared = self.operation(tree, context, operation);
+            if let Some(floor) = floor {
+                prepared = prepared.and_then(|txn| self.raise(tree, context, txn, floor));
+            }
+            match prepared {
                 Ok(txn) => elements.push(txn),
                 Err(error) => {
                     self.rollback(context.zxid);

@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use zebu_proto::client::raise::RAISE;
 use zebu_proto::client::{CreateRequest, MultiOp, Request};
 use zebu_proto::{CreateMode, OpCode, RequestedAcl, Value, path};
 
@@ -44,6 +45,8 @@ pub(crate) enum Operation {
         path: String,
         version: i32,
     },
+    /// The floor for the next element of a multi.
+    Floor(u32),
     /// A read, which a multi must not contain.
     Read,
 }
@@ -114,6 +117,7 @@ impl Operation {
             MultiOp::Create(create) => Self::create(create),
             MultiOp::Delete { path, version } => Self::delete(path, *version),
             MultiOp::SetData { path, data, version } => Self::set_data(path, *data, *version),
+            MultiOp::Check { path, version } if path == RAISE => Self::Floor(version.cast_unsigned()),
             MultiOp::Check { path, version } => Self::Check {
                 path: String::from(&**path),
                 version: *version,

@@ -12,6 +12,7 @@ mod event;
 mod frame;
 mod lost_watches;
 mod multi;
+pub mod raise;
 mod reply;
 mod request;
 pub mod response;

@@ -1,6 +1,7 @@
 //! Tests of the tree as a whole.
 
 mod listing;
+mod raise;
 mod replay;
 mod requests;
 mod storage;
