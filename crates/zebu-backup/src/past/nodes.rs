@@ -1,6 +1,6 @@
 //! A loaded tree in the form that the client works with.
 
-use zebu_client::subtree::{Node, Subtree, is_sequential};
+use zebu_client::subtree::{Node, Numbers, Subtree, is_sequential};
 use zebu_client::{FrozenTree, child_path};
 use zebu_proto::{Acl, Owner, SessionId, Stat};
 use zebu_tree::NodeView;
@@ -32,6 +32,10 @@ impl Loaded {
             data: node.data().as_option().map(<[u8]>::to_vec),
             acl: node.acl().to_vec(),
             owner: self.owner(&node),
+            numbers: Numbers {
+                counter: node.stored_stat().cversion.cast_unsigned(),
+                version: node.stored_stat().version.cast_unsigned(),
+            },
             is_sequential: parent.is_some_and(|parent| is_sequential(&path, &parent.stat())),
             path,
         })

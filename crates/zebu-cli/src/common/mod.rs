@@ -10,6 +10,7 @@ pub(crate) mod options;
 pub(crate) mod path;
 pub(crate) mod processes;
 pub(crate) mod protection;
+pub(crate) mod rises;
 pub(crate) mod size;
 pub(crate) mod snapshot;
 pub(crate) mod source;

@@ -7,14 +7,10 @@ use std::iter;
 use zebu_proto::client::{MultiOp, Request};
 use zebu_proto::{AclList, ErrorCode, Owner, Perms, RequestedAcl};
 
-use super::plan::{Action, Item, Plan, Summary};
-use super::{SubtreeError, access, txn};
-use crate::{Client, ClientError, child_path};
+use super::plan::{Action, Found, Item, Plan, Summary};
+use super::{Number, Rise, SubtreeError, access, rise, txn};
+use crate::{Client, ClientError};
 
-/// Name of the child that raises a sequence counter. It exists only inside of a transaction.
-const FILLER: &str = ".zebu-seq";
-/// Counter steps in one [`Step::Raise`].
-const RAISED_MAX: u32 = 16;
 /// Failed transactions in a row. Each is a quarter of the size of the one before, so the last ones have one step.
 const FAILURES_MAX: u32 = 10;
 
@@ -22,7 +18,8 @@ const FAILURES_MAX: u32 = 10;
 #[derive(Clone, Copy)]
 enum Step {
     Write(usize),
-    Raise(usize, u32),
+    /// The values are those at this place in the order of steps, without the children that are created later.
+    Raise(usize, Rise),
 }
 
 impl Step {
@@ -34,7 +31,7 @@ impl Step {
     fn work(self) -> u64 {
         match self {
             Self::Write(_) => 1,
-            Self::Raise(_, count) => count.into(),
+            Self::Raise(_, rise) => rise.writes().into(),
         }
     }
 }
@@ -48,12 +45,45 @@ impl Item {
         matches!(self.action, Action::Update { acl: true, .. })
     }
 
-    fn needs_loan(&self) -> bool {
-        let needed = match self.action {
-            Action::Update { acl: true, data: true } => self.needed.union(Perms::WRITE),
-            Action::Update { acl: true, data: false } | Action::Create => self.needed,
-            Action::Update { acl: false, .. } | Action::Same | Action::Kept | Action::Ephemeral => return false,
+    fn rise(&self, number: Number) -> Option<Rise> {
+        let mut planned = self.rises.iter().filter(|rise| rise.is_planned());
+        planned.find(|rise| rise.number == number).copied()
+    }
+
+    /// Returns what is left of a part of a rise, now that the server shows `found`.
+    fn rest_of(&mut self, part: Rise, found: Option<&Found>, will_write: bool) -> Option<Rise> {
+        let Some((found, numbers)) = found.and_then(|found| Some((found, found.numbers()?))) else {
+            return Some(part);
         };
+        let mut reached = numbers.get(part.number);
+        if part.number == Number::Version && will_write {
+            reached = reached.saturating_add(1);
+        } else if part.number == Number::Version && !found.may_be(&self.node) {
+            // Another client has written other data, to which the source's version does not belong.
+            let versions = self.rises.iter_mut().filter(|rise| rise.number == Number::Version);
+            versions.for_each(|rise| (rise.from, rise.to) = (0, 0));
+            return None;
+        }
+        let from = part.from.max(reached);
+        (from < part.to).then_some(Rise { from, ..part })
+    }
+
+    fn needs_loan(&self) -> bool {
+        let mut needed = match self.action {
+            Action::Update { acl: true, data: true } => Perms::WRITE,
+            Action::Update { acl: true, data: false } | Action::Create => Perms::default(),
+            Action::Update { acl: false, .. }
+            | Action::Same
+            | Action::Kept
+            | Action::Unreadable
+            | Action::Ephemeral => {
+                return false;
+            }
+        };
+        if self.new_children > 0 {
+            needed = needed.union(Perms::CREATE);
+        }
+        let needed = self.rises.iter().map(Rise::needed).fold(needed, Perms::union);
         !access::surely_grants(&self.node.acl, needed)
     }
 }
@@ -61,8 +91,7 @@ impl Item {
 impl Plan {
     /// Returns the sum of what [`Plan::apply`] reports as progress.
     pub fn work(&self) -> u64 {
-        let work = |item: &Item| u64::from(item.writes_data()) + u64::from(item.counter_steps);
-        self.items.iter().map(work).sum()
+        self.steps().into_iter().map(Step::work).sum()
     }
 
     /// Writes the changes. Decides again about nodes that other clients have created or deleted meanwhile, so
@@ -79,6 +108,7 @@ impl Plan {
         let written = self
             .set_working_acls(client, 0..self.items.len())
             .and_then(|()| self.write(client, &mut progress))
+            .and_then(|()| self.check_rises(client))
             .and_then(|()| self.end_loans(client));
         match written {
             Ok(()) => Ok(self.summary()),
@@ -88,22 +118,11 @@ impl Plan {
     }
 
     fn write(&mut self, client: &Client, progress: &mut dyn FnMut(u64)) -> Result<(), SubtreeError> {
-        let mut steps = self.steps();
-        let mut queue = VecDeque::new();
+        let mut queue = VecDeque::from(self.steps());
         let (mut bytes_max, mut failures) = (txn::BYTES_MAX, 0);
-        loop {
-            // No step is smaller than an operation on the root.
-            queue.extend(
-                steps
-                    .by_ref()
-                    .take(txn::BYTES_MAX / txn::bytes("/", None, &[]) - queue.len()),
-            );
-            if queue.is_empty() {
-                return Ok(());
-            }
+        while !queue.is_empty() {
             let bytes = bytes_max >> (2 * failures);
-            let count = txn::fitting(queue.iter().map(|step| self.bytes(*step)), bytes);
-            let mut batch: Vec<Step> = queue.drain(..count).collect();
+            let batch = self.next_batch(&mut queue, bytes);
             let (paths, ops): (Vec<_>, Vec<_>) = self.ops(batch.iter().copied()).unzip();
             let outcome = if ops.is_empty() { Ok(()) } else { client.multi(ops) };
             let Err((at, error)) = outcome else {
@@ -115,87 +134,153 @@ impl Plan {
             failures += 1;
             let is_conflict = matches!(
                 error.code(),
-                Some(ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::NoChildrenForEphemerals)
+                Some(
+                    ErrorCode::NodeExists
+                        | ErrorCode::NoNode
+                        | ErrorCode::NoChildrenForEphemerals
+                        | ErrorCode::BadVersion
+                )
             );
+            let has_floor = |step: &Step| matches!(step, Step::Raise(_, rise) if rise.way == rise::Way::AtOnce);
+            if error.code() == Some(ErrorCode::BadArguments)
+                && batch.iter().any(has_floor)
+                && !rise::raises_at_once(client)?
+            {
+                return Err(SubtreeError::OtherLeader);
+            }
             if failures == FAILURES_MAX || !(is_conflict || error.may_pass()) {
                 let path = at.and_then(|at| paths.get(at)).unwrap_or(&paths[0]);
                 return Err(SubtreeError::Write((*path).to_owned(), error));
             }
-            self.reconsider(client, &mut batch, &error)?;
-            if batch.len() < count {
-                progress((count - batch.len()) as u64);
+            let done = self.reconsider(client, batch, &mut queue, &error)?;
+            if done > 0 {
+                progress(done);
                 failures = 0;
             }
-            batch.into_iter().rev().for_each(|step| queue.push_front(step));
+        }
+        Ok(())
+    }
+
+    /// Takes the steps of the next transaction. The steps of a node stay together if they fit into one, so that no
+    /// client sees the node with low numbers.
+    fn next_batch(&self, queue: &mut VecDeque<Step>, bytes: usize) -> Vec<Step> {
+        let (mut batch, mut room) = (Vec::new(), bytes);
+        while let Some(first) = queue.front() {
+            let steps = queue.iter().take_while(|step| step.index() == first.index());
+            let count = steps.clone().count();
+            let Some(left) = steps
+                .copied()
+                .try_fold(room, |left, step| left.checked_sub(self.bytes(step)))
+            else {
+                break;
+            };
+            batch.extend(queue.drain(..count));
+            room = left;
+        }
+        match queue.pop_front_if(|_| batch.is_empty()) {
+            Some(Step::Raise(index, rise)) => {
+                let (first, rest) = rise.split(&self.items[index].node, bytes);
+                rest.into_iter()
+                    .for_each(|rest| queue.push_front(Step::Raise(index, rest)));
+                vec![Step::Raise(index, first)]
+            }
+            Some(step) => vec![step],
+            None => batch,
         }
     }
 
-    /// Compares the nodes of a failed transaction again. Removes the steps that were carried out although the reply was
-    /// lost. Setting data or raising a counter twice does no harm.
-    fn reconsider(&mut self, client: &Client, batch: &mut Vec<Step>, error: &ClientError) -> Result<(), SubtreeError> {
+    /// Compares the nodes of a failed transaction again, and puts what is still to do back into the queue. Returns the
+    /// work that is no longer needed, for example because only the reply was lost.
+    fn reconsider(
+        &mut self,
+        client: &Client,
+        mut batch: Vec<Step>,
+        queue: &mut VecDeque<Step>,
+        error: &ClientError,
+    ) -> Result<u64, SubtreeError> {
+        // The other steps of the last node depend on the same facts.
+        let last = batch.last().map(|step| step.index());
+        batch.extend(iter::from_fn(|| queue.pop_front_if(|step| Some(step.index()) == last)));
+        let groups: Vec<&[Step]> = batch.chunk_by(|a, b| a.index() == b.index()).collect();
+        let indexes: Vec<usize> = groups.iter().map(|steps| steps[0].index()).collect();
         client.catch_up()?;
-        let writes = batch.iter().filter(|step| matches!(step, Step::Write(_)));
-        let indexes: Vec<usize> = writes.map(|step| step.index()).collect();
-        let (mut created, mut decided) = (Vec::new(), Vec::new());
-        for (found, index) in iter::zip(self.look_up(client, &indexes)?, indexes) {
-            let Item { node, action, .. } = &self.items[index];
-            match (action, &found) {
-                (Action::Create, Some(found)) if error.may_pass() && found.may_be(node) => created.push(index),
-                (Action::Update { .. }, Some(_)) => {}
-                _ => {
-                    self.decide(index, found.as_ref());
-                    decided.push(index);
+        let (mut rest, mut decided) = (Vec::new(), Vec::new());
+        for (found, steps) in iter::zip(self.look_up(client, &indexes)?, groups) {
+            let index = steps[0].index();
+            let mut will_write = false;
+            if let Step::Write(_) = steps[0] {
+                let Item { node, action, .. } = &self.items[index];
+                will_write = match (action, &found) {
+                    (Action::Create, Some(found)) if error.may_pass() && found.may_be(node) => false,
+                    (Action::Update { .. }, Some(found)) => !found.has_data_of(node),
+                    _ => {
+                        self.decide(index, found.as_ref());
+                        decided.push(index);
+                        self.items[index].writes_data()
+                    }
+                };
+            }
+            rest.extend(will_write.then_some(Step::Write(index)));
+            for step in steps {
+                if let Step::Raise(_, rise) = step {
+                    let left = self.items[index].rest_of(*rise, found.as_ref(), will_write);
+                    rest.extend(left.map(|rise| Step::Raise(index, rise)));
                 }
             }
         }
-        batch.retain(|step| !matches!(step, Step::Write(index) if created.binary_search(index).is_ok()));
-        self.set_working_acls(client, decided.into_iter())
+        let work = |steps: &[Step]| steps.iter().map(|step| step.work()).sum::<u64>();
+        let done = work(&batch).saturating_sub(work(&rest));
+        rest.into_iter().rev().for_each(|step| queue.push_front(step));
+        self.set_working_acls(client, decided.into_iter())?;
+        Ok(done)
     }
 
-    /// Returns the steps in order. A counter rises before the children are written, so that clients which create
-    /// sequential nodes meanwhile get other numbers. A container or TTL node gets one child first, because the server
-    /// could delete it while it is empty.
-    fn steps(&self) -> impl Iterator<Item = Step> + use<> {
-        let mut due: Vec<u32> = self.items.iter().map(|item| item.counter_steps).collect();
+    /// Returns the steps in order. A counter rises before the children are written, which then bring it to its final
+    /// value. A container or TTL node gets one child first, because the server could delete it while it is empty.
+    fn steps(&self) -> Vec<Step> {
+        let mut later: Vec<u32> = self.items.iter().map(|item| item.new_children).collect();
+        let mut has_risen = vec![false; self.items.len()];
         let mut steps = Vec::new();
         for (index, item) in self.items.iter().enumerate() {
             steps.extend(item.writes_data().then_some(Step::Write(index)));
-            let parent = (item.action != Action::Ephemeral).then_some(item.parent);
-            for raised in parent
-                .into_iter()
-                .chain((item.node.owner == Owner::None).then_some(index))
-            {
-                let count = std::mem::take(&mut due[raised]);
-                steps.extend((count > 0).then_some(Step::Raise(raised, count)));
-            }
+            later[item.parent] -= u32::from(item.action == Action::Create);
+            let waits_for_child = item.node.owner != Owner::None && item.new_children > 0;
+            let mut raise_counter = |index: usize| {
+                let rise = self.items[index].rise(Number::Counter)?;
+                let (from, to) = (rise.from - later[index], rise.to - later[index]);
+                let is_due = !std::mem::replace(&mut has_risen[index], true);
+                is_due.then_some(Step::Raise(index, Rise { from, to, ..rise }))
+            };
+            steps.extend((!waits_for_child).then(|| raise_counter(index)).flatten());
+            steps.extend(item.rise(Number::Version).map(|rise| Step::Raise(index, rise)));
+            steps.extend(
+                (item.action == Action::Create)
+                    .then(|| raise_counter(item.parent))
+                    .flatten(),
+            );
         }
-        steps.into_iter().flat_map(|step| {
-            let parts = step.work().div_ceil(RAISED_MAX.into());
-            iter::zip(0..parts, 0..).map(move |(_, part)| match step {
-                Step::Write(_) => step,
-                Step::Raise(index, count) => Step::Raise(index, RAISED_MAX.min(count - part * RAISED_MAX)),
-            })
-        })
+        steps
     }
 
     fn bytes(&self, step: Step) -> usize {
         let node = &self.items[step.index()].node;
         match step {
             Step::Write(_) => txn::bytes(&node.path, node.data.as_deref(), &node.acl),
-            Step::Raise(_, count) => 2 * count as usize * txn::bytes(&node.path, None, &[]),
+            Step::Raise(_, rise) => rise.bytes(node),
         }
     }
 
     /// Returns whether the whole plan fits into one transaction of `bytes`.
     pub(super) fn fits(&self, bytes: usize) -> bool {
         self.steps()
+            .into_iter()
             .try_fold(bytes, |left, step| left.checked_sub(self.bytes(step)))
             .is_some()
     }
 
     /// Returns the operations of the whole plan, each with the path to name if it fails.
     pub(super) fn all_ops(&self) -> impl Iterator<Item = (&str, MultiOp<'_>)> {
-        self.ops(self.steps())
+        self.ops(self.steps().into_iter())
     }
 
     fn ops(&self, steps: impl Iterator<Item = Step>) -> impl Iterator<Item = (&str, MultiOp<'_>)> {
@@ -211,14 +296,7 @@ impl Plan {
                     vec![MultiOp::SetData { path, data, version }]
                 }
                 (Step::Write(_), _) | (Step::Raise(..), Action::Ephemeral) => Vec::new(),
-                (Step::Raise(_, count), _) => {
-                    let filler = child_path(path, FILLER);
-                    let pair = [
-                        txn::create(filler.clone(), None, AclList::OPEN, Owner::None),
-                        txn::delete(filler, -1),
-                    ];
-                    (0..count).flat_map(|_| pair.clone()).collect()
-                }
+                (Step::Raise(_, rise), _) => rise.ops(&item.node),
             };
             iter::repeat(path).zip(ops)
         })

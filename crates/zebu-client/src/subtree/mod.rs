@@ -1,4 +1,4 @@
-//! Reads and writes whole subtrees, with requests that every ZooKeeper server knows.
+//! Reads and writes whole subtrees, on every ZooKeeper server.
 //!
 //! A [`Walk`] visits nodes, and [`read`] turns them into [`Node`]s. A [`Plan`] compares nodes with those on a server
 //! and writes the difference. [`relocate`] also deletes the originals. All continue after a lost connection.
@@ -7,6 +7,7 @@ mod access;
 mod apply;
 mod plan;
 mod relocate;
+mod rise;
 mod sequence;
 mod txn;
 mod walk;
@@ -17,13 +18,14 @@ use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
 use crate::{Client, ClientError, child_path};
 pub use plan::{Action, Change, Existing, Plan, Summary};
 pub use relocate::relocate;
+pub use rise::{Number, Numbers, Rise, Way};
 pub use sequence::is_sequential;
 pub use walk::{Entry, Reads, Walk};
 
 /// The subtree in which servers keep their configuration and quotas.
 const RESERVED: &str = "/zookeeper";
 
-/// What a copy keeps of a node. Times, zxids and versions cannot be set by a client.
+/// What a copy keeps of a node. Times, zxids and the ACL version cannot be set by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
     /// The full path.
@@ -34,7 +36,9 @@ pub struct Node {
     pub acl: Vec<Acl>,
     /// The kind of the node. Servers show containers and TTL nodes as persistent nodes; only their files know better.
     pub owner: Owner,
-    /// Whether the parent's sequence counter must pass the number in the name. See [`is_sequential`].
+    /// The sequence counter and the data version.
+    pub numbers: Numbers,
+    /// Whether a parent without a known counter must pass the number in the name. See [`is_sequential`].
     pub is_sequential: bool,
 }
 
@@ -46,6 +50,7 @@ impl Node {
             data: Some(Vec::new()),
             acl: AclList::OPEN.to_vec(),
             owner: Owner::None,
+            numbers: Numbers::default(),
             is_sequential: false,
         }
     }
@@ -116,6 +121,12 @@ pub enum SubtreeError {
     /// Another client has interfered with a move.
     #[error("another client has changed {0}, so it was not moved")]
     Changed(String),
+    /// A number of the node is lower than planned.
+    #[error("the sequence counter or the version of {0} is too low, because another client has replaced the node")]
+    Behind(String),
+    /// The plan relies on floors, and the leader no longer accepts them.
+    #[error("the new leader cannot raise sequence counters and versions at once")]
+    OtherLeader,
     /// Writing has failed after some changes. Protected nodes keep this ACL entry, without which the client could
     /// neither finish nor delete them.
     #[error("{0}; the subtree is partly written{loan}", loan = open_loan(.1.as_ref()))]
@@ -181,6 +192,7 @@ pub fn read<'a>(
         parents.push(stat);
         let node = Node {
             is_sequential: is_sequential(&entry.path, &parents[entry.depth]),
+            numbers: Numbers::of(&stat),
             path: entry.path,
             data: entry.data,
             acl: acl.map_or(entry.acl, <[Acl]>::to_vec),

@@ -5,9 +5,9 @@ use std::iter;
 
 use zebu_proto::client::{Request, response};
 use zebu_proto::jute::DecodeError;
-use zebu_proto::{Acl, ErrorCode, Perms, Stat, path};
+use zebu_proto::{Acl, ErrorCode, Owner, Perms, SessionId, Stat, path};
 
-use super::{Node, Subtree, SubtreeError, access, is_reserved, sequence};
+use super::{Node, Numbers, Rise, Subtree, SubtreeError, access, is_reserved};
 use crate::client::bulk::Answer;
 use crate::{Client, ClientError};
 
@@ -37,8 +37,10 @@ pub enum Action {
     },
     /// The node is already as wanted.
     Same,
-    /// The node differs or cannot be read, and stays as it is.
+    /// The node differs, and keeps its data and ACL.
     Kept,
+    /// The client may not read enough of the node to compare it. The node keeps its data and ACL.
+    Unreadable,
     /// The node is skipped: it is ephemeral in the source or on the server, or lies below such a node.
     Ephemeral,
 }
@@ -60,7 +62,10 @@ pub struct Summary {
     pub updated: u64,
     pub same: u64,
     pub kept: u64,
+    pub unreadable: u64,
     pub ephemeral: u64,
+    /// How many nodes, whatever their action, keep a lower counter or version than they have in the source.
+    pub behind: u64,
 }
 
 /// The changes that bring a subtree to a server. A plan never deletes a node.
@@ -68,7 +73,7 @@ pub struct Plan {
     /// `/`, the other ancestors, and the subtree. Parents come before their children.
     pub(super) items: Vec<Item>,
     /// How many items are ancestors.
-    ancestors: usize,
+    pub(super) ancestors: usize,
     existing: Existing,
     /// See [`access::loan`]. `None` until an item needs it.
     pub(super) loan: Option<Acl>,
@@ -79,25 +84,41 @@ pub(super) struct Item {
     /// Index of the parent. `/` is its own parent.
     pub(super) parent: usize,
     pub(super) action: Action,
-    /// The node's sequence counter on the server, or 0 if unknown.
-    counter: u32,
-    /// How far the node's sequence counter must rise.
-    pub(super) counter_steps: u32,
-    /// The permissions on this node that writing its children takes.
-    pub(super) needed: Perms,
+    /// The node's numbers on the server. `None` if the node is missing, or the client may not read them.
+    pub(super) found: Option<Numbers>,
+    /// Whether the node exists with an ACL that does not surely grant everything.
+    pub(super) is_protected: bool,
+    /// Whether the node is ephemeral in the source, and missing on the server.
+    is_lost: bool,
+    /// How many children the plan creates.
+    pub(super) new_children: u32,
+    pub(super) rises: Vec<Rise>,
 }
 
 /// What the server shows of an existing node. A part is `None` if the client may not read it.
 pub(super) struct Found {
     data: Option<Option<Vec<u8>>>,
     acl: Option<Vec<Acl>>,
-    stat: Stat,
+    stat: Option<Stat>,
 }
 
 impl Found {
     /// Returns whether this can be the result of creating `node`.
     pub(super) fn may_be(&self, node: &Node) -> bool {
-        self.stat.ephemeral_owner == 0 && self.data.as_ref().is_none_or(|data| *data == node.data)
+        !self.is_ephemeral() && self.data.as_ref().is_none_or(|data| *data == node.data)
+    }
+
+    /// Returns whether the data is known to be that of `node`.
+    pub(super) fn has_data_of(&self, node: &Node) -> bool {
+        self.data.as_ref() == Some(&node.data)
+    }
+
+    pub(super) fn numbers(&self) -> Option<Numbers> {
+        self.stat.as_ref().map(Numbers::of)
+    }
+
+    fn is_ephemeral(&self) -> bool {
+        self.stat.is_some_and(|stat| stat.ephemeral_owner != 0)
     }
 }
 
@@ -139,7 +160,11 @@ impl Plan {
                 plan.decide(index, found.as_ref());
             }
         }
-        plan.prepare_parents();
+        for index in 0..plan.items.len() {
+            let Item { parent, action, .. } = plan.items[index];
+            plan.items[parent].new_children += u32::from(action == Action::Create);
+        }
+        plan.plan_rises(client)?;
         Ok(plan)
     }
 
@@ -162,21 +187,22 @@ impl Plan {
                 Action::Update { .. } => &mut summary.updated,
                 Action::Same => &mut summary.same,
                 Action::Kept => &mut summary.kept,
+                Action::Unreadable => &mut summary.unreadable,
                 Action::Ephemeral => &mut summary.ephemeral,
             } += 1;
         }
+        let is_behind = |item: &&Item| !item.rises.iter().all(Rise::is_planned);
+        summary.behind = self.items.iter().filter(is_behind).count() as u64;
         summary
     }
 
-    /// Returns the parents whose sequence counters rise, and by how many steps. A step creates and deletes a child.
-    pub fn counters(&self) -> impl Iterator<Item = (&str, u32)> {
-        let raised = self.items.iter().filter(|item| item.counter_steps > 0);
-        raised.map(|item| (item.node.path.as_str(), item.counter_steps))
-    }
-
-    /// Raises no sequence counter. New sequential nodes can then collide with the written ones.
-    pub fn leave_counters(&mut self) {
-        self.items.iter_mut().for_each(|item| item.counter_steps = 0);
+    /// Returns the ephemeral nodes of the source that the server lacks, each with the session that owned it.
+    pub fn lost_ephemerals(&self) -> impl Iterator<Item = (&str, SessionId)> {
+        let lost = self.items.iter().filter(|item| item.is_lost);
+        lost.filter_map(|item| match item.node.owner {
+            Owner::Session(session) => Some((item.node.path.as_str(), session)),
+            Owner::None | Owner::Container | Owner::Ttl(_) => None,
+        })
     }
 
     /// Reads the items at `indexes` from the server.
@@ -212,44 +238,27 @@ impl Plan {
         self.items[index].action = match found {
             _ if node.is_ephemeral() || self.items[*parent].action == Action::Ephemeral => Action::Ephemeral,
             None => Action::Create,
-            Some(found) if found.stat.ephemeral_owner != 0 => Action::Ephemeral,
+            Some(found) if found.is_ephemeral() => Action::Ephemeral,
             Some(found) => {
-                let data = found.data.as_ref() != Some(&node.data);
+                let data = !found.has_data_of(node);
                 let shown = found.acl.as_deref().unwrap_or_default();
                 let acl = !access::looks_same(shown, &node.acl);
-                let is_unfinished = found.stat.aversion == 0 && access::has_loan(shown, &node.acl);
+                let is_unfinished =
+                    found.stat.is_some_and(|stat| stat.aversion == 0) && access::has_loan(shown, &node.acl);
                 match data || acl {
                     false => Action::Same,
                     true if overwrites => Action::Update { data, acl },
                     true if is_unfinished && found.may_be(node) => Action::Update { data: false, acl },
-                    true => Action::Kept,
+                    true if (data && found.data.is_some()) || (acl && found.acl.is_some()) => Action::Kept,
+                    true => Action::Unreadable,
                 }
             }
         };
-        self.items[index].counter = found.map_or(0, |found| sequence::counter(&found.stat));
-    }
-
-    /// Notes for each parent what its new children need.
-    fn prepare_parents(&mut self) {
-        for index in 0..self.items.len() {
-            let Item {
-                ref node,
-                parent,
-                action,
-                ..
-            } = self.items[index];
-            let number = sequence::number(&node.path).filter(|_| node.is_sequential);
-            let parent = &mut self.items[parent];
-            if action == Action::Create {
-                parent.needed = parent.needed.union(Perms::CREATE);
-            }
-            // An existing child counts too, in case an earlier run was interrupted, unless the counter is unreadable.
-            let counts = action == Action::Create || (action != Action::Ephemeral && parent.counter > 0);
-            if let Some(number) = number.filter(|number| counts && *number >= parent.counter) {
-                parent.counter_steps = parent.counter_steps.max(number + 1 - parent.counter);
-                parent.needed = Perms::CREATE.union(Perms::DELETE);
-            }
-        }
+        let item = &mut self.items[index];
+        item.found = found.and_then(Found::numbers);
+        item.is_lost = item.node.is_ephemeral() && found.is_none();
+        item.is_protected =
+            found.is_some_and(|found| !access::surely_grants(found.acl.as_deref().unwrap_or_default(), Perms::ALL));
     }
 }
 
@@ -266,9 +275,11 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
         node,
         parent,
         action: Action::Create,
-        counter: 0,
-        counter_steps: 0,
-        needed: Perms::default(),
+        found: None,
+        is_protected: false,
+        is_lost: false,
+        new_children: 0,
+        rises: Vec::new(),
     };
     Ok(iter::zip(nodes, parents).map(item).collect())
 }
@@ -279,7 +290,7 @@ fn found([data, acl, stat]: &[Answer; 3]) -> Result<Found, ClientError> {
     Ok(Found {
         data: if_permitted(data, response::data)?.map(|(data, _)| data),
         acl,
-        stat: if_permitted(stat, response::stat)?.or(stat_of_acl).unwrap_or_default(),
+        stat: if_permitted(stat, response::stat)?.or(stat_of_acl),
     })
 }
 

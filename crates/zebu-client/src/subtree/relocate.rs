@@ -3,20 +3,25 @@
 //! A delete fails if the node has a new child or another data version. A node that was deleted and created again can
 //! have the same version, though. So each leaf first gets an ephemeral child, its *pin*, then the zxids are compared,
 //! and the transaction deletes the pins with the nodes: whoever has replaced a node since has had to remove its pin.
+//! A node that has lost children may be handing out sequence numbers. The transaction proves that its counter is
+//! unchanged, by creating a sequential child and deleting it under the name that it must get.
 //! No request can depend on the ACL version, so a change of an ACL during the last round trip goes unnoticed.
 
+use std::collections::HashSet;
 use std::iter;
 
 use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
-use zebu_proto::{AclList, ErrorCode, Owner, Stat, path};
+use zebu_proto::{AclList, CreateMode, ErrorCode, Owner, Stat, path};
 
 use super::plan::Item;
-use super::{Action, Existing, Plan, Subtree, SubtreeError, Summary, is_reserved, read, relative, txn};
+use super::{Action, Existing, Plan, Subtree, SubtreeError, Summary, is_reserved, read, relative, sequence, txn};
 use crate::client::bulk::txn_outcome;
 use crate::{Client, ClientError, child_path};
 
 /// Size of the largest move that is one transaction: half of the default `jute.maxbuffer`.
 const ATOMIC_BYTES_MAX: usize = 512 << 10;
+/// How many children pinning a node creates.
+const PIN_CREATES: u32 = 2;
 /// How often a transaction is tried.
 const ATTEMPTS_MAX: u32 = 5;
 
@@ -27,9 +32,29 @@ struct Original {
 }
 
 impl Original {
-    /// Returns the size of the deletes of the node and its pin.
+    /// Returns the size of the deletes of the node and its pin, and of the proof for its counter.
     fn bytes(&self) -> usize {
-        2 * txn::bytes(&self.path, None, &[])
+        (if self.has_lost_children() { 4 } else { 2 }) * txn::bytes(&self.path, None, &[])
+    }
+
+    const fn has_lost_children(&self) -> bool {
+        sequence::counter(&self.stat) > self.stat.num_children.cast_unsigned()
+    }
+
+    /// Returns the node's counter after the move has created this many children.
+    fn counter_after(&self, creates: u32) -> u32 {
+        (sequence::counter(&self.stat) + creates).min(i32::MAX.cast_unsigned())
+    }
+
+    /// Returns operations that fail unless only the move has created children, and this many.
+    fn prove_counter(&self, creates: u32) -> [MultiOp<'static>; 2] {
+        let prefix = child_path(&self.path, ".zebu-mv-");
+        let expected = format!("{prefix}{:010}", self.counter_after(creates));
+        let mut create = txn::create(prefix, None, AclList::OPEN, Owner::None);
+        if let MultiOp::Create(create) = &mut create {
+            create.flags = CreateMode::PersistentSequential.flags();
+        }
+        [create, txn::delete(expected, -1)]
     }
 }
 
@@ -90,6 +115,10 @@ fn check_complete(plan: &Plan) -> Result<(), SubtreeError> {
             change.path.to_owned(),
             ClientError::Refused(ErrorCode::NodeExists),
         )),
+        Action::Unreadable => Err(SubtreeError::Read(
+            change.path.to_owned(),
+            ClientError::Refused(ErrorCode::NoAuth),
+        )),
         Action::Ephemeral => Err(SubtreeError::Ephemeral(change.path.to_owned())),
         Action::Create | Action::Update { .. } | Action::Same => Ok(()),
     })
@@ -105,7 +134,7 @@ fn move_in_parts(
     check_complete(plan)?;
     let partly = |error| SubtreeError::PartlyMoved(Box::new(error));
     // Leave the source whole if it has changed during the copy.
-    check_unchanged(client, originals, |now, then| now == then).map_err(partly)?;
+    check_unchanged(client, originals, |now, then| *now == then.stat).map_err(partly)?;
     while !originals.is_empty() {
         let (part, rest) = originals.split_at(txn::fitting(originals.iter().map(Original::bytes), txn::BYTES_MAX));
         replace(client, part, &[]).map_err(partly)?;
@@ -117,13 +146,28 @@ fn move_in_parts(
 
 /// Carries out `writes` and deletes `originals`, which lists children first, in one transaction.
 fn replace(client: &Client, originals: &[Original], writes: &[(&str, MultiOp<'_>)]) -> Result<(), SubtreeError> {
-    let pins = pin_leaves(client, originals)?;
+    let pins = pin(client, originals)?;
+    let pinned: HashSet<&str> = pins.iter().map(|pin| path::event_parent(pin)).collect();
+    let is_pinned = |original: &Original| pinned.contains(original.path.as_str());
+    let proofs = originals
+        .iter()
+        .filter(|original| original.has_lost_children() && is_pinned(original))
+        .flat_map(|original| iter::repeat(original.path.as_str()).zip(original.prove_counter(PIN_CREATES)));
     let unpins = pins.iter().map(|pin| (path::event_parent(pin), txn::delete(pin, -1)));
     let deletes = originals
         .iter()
         .map(|Original { path, stat }| (path.as_str(), txn::delete(path, stat.version)));
-    let (paths, ops): (Vec<_>, Vec<_>) = writes.iter().cloned().chain(unpins).chain(deletes).unzip();
-    let is_same = |now: &Stat, then: &Stat| (now.mzxid, now.aversion) == (then.mzxid, then.aversion);
+    let (paths, ops): (Vec<_>, Vec<_>) = writes
+        .iter()
+        .cloned()
+        .chain(unpins)
+        .chain(proofs)
+        .chain(deletes)
+        .unzip();
+    let is_same = |now: &Stat, then: &Original| {
+        let counter = then.counter_after(if is_pinned(then) { PIN_CREATES } else { 0 });
+        (now.mzxid, now.aversion, sequence::counter(now)) == (then.stat.mzxid, then.stat.aversion, counter)
+    };
     let result = check_unchanged(client, originals, is_same).and_then(|()| commit(client, &paths, &ops));
     if result.is_err() {
         let requests: Vec<_> = pins
@@ -160,18 +204,23 @@ fn commit(client: &Client, paths: &[&str], ops: &[MultiOp<'_>]) -> Result<(), Su
     Ok(())
 }
 
-/// Pins the nodes that have no child among `originals`, as far as ACLs and quotas allow. Returns the paths of the pins.
-fn pin_leaves(client: &Client, originals: &[Original]) -> Result<Vec<String>, ClientError> {
+/// Pins the nodes that have no child among `originals` or have lost children, as far as ACLs and quotas allow. Returns
+/// the paths of the pins.
+fn pin(client: &Client, originals: &[Original]) -> Result<Vec<String>, ClientError> {
     let session = client.session_id();
     let name = format!(".zebu-mv-{session}");
     let parents = iter::once("").chain(originals.iter().map(|original| path::event_parent(&original.path)));
-    let leaves =
-        iter::zip(originals, parents).filter(|(original, parent_of_previous)| original.path != *parent_of_previous);
-    let pins: Vec<String> = leaves.map(|(leaf, _)| child_path(&leaf.path, &name)).collect();
-    let requests = pins.iter().map(|pin| {
+    let (chosen, pins): (Vec<&Original>, Vec<String>) = iter::zip(originals, parents)
+        .filter(|(original, parent_of_previous)| original.path != *parent_of_previous || original.has_lost_children())
+        .map(|(original, _)| (original, child_path(&original.path, &name)))
+        .unzip();
+    let requests = iter::zip(chosen, &pins).map(|(original, pin)| {
         let create = txn::create(pin, None, AclList::OPEN, Owner::Session(session));
         // The delete proves that the ACL lets this client remove the pin.
-        let ops = vec![create.clone(), txn::delete(pin, -1), create];
+        let ops = match original.has_lost_children() {
+            true => iter::once(create).chain(original.prove_counter(1)).collect(),
+            false => vec![create.clone(), txn::delete(pin, -1), create],
+        };
         Request::Multi(MultiRequest { ops })
     });
     let answers = client.call_all(&requests.collect::<Vec<_>>())?;
@@ -185,7 +234,7 @@ fn pin_leaves(client: &Client, originals: &[Original]) -> Result<Vec<String>, Cl
 fn check_unchanged(
     client: &Client,
     originals: &[Original],
-    is_same: fn(&Stat, &Stat) -> bool,
+    is_same: impl Fn(&Stat, &Original) -> bool,
 ) -> Result<(), SubtreeError> {
     let requests = originals.iter().map(|Original { path, .. }| Request::Exists {
         path: path.into(),
@@ -193,7 +242,7 @@ fn check_unchanged(
     });
     for (original, answer) in iter::zip(originals, client.call_all(&requests.collect::<Vec<_>>())?) {
         let now = answer.ok().and_then(|body| response::stat(&body).ok());
-        if !now.is_some_and(|now| is_same(&now, &original.stat)) {
+        if !now.is_some_and(|now| is_same(&now, original)) {
             return Err(SubtreeError::Changed(original.path.clone()));
         }
     }

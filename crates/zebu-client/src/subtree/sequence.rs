@@ -1,7 +1,7 @@
 //! The counter from which a parent numbers its sequential children.
 //!
-//! The counter is the number of children that the parent has ever had. A copy of the parent starts again at zero, and
-//! would hand out numbers that its children already have. A client can raise the counter only by creating children.
+//! The counter is the number of children that the parent has ever had. Where the source's counter is unknown, as in an
+//! export of format 1, the names of the children show how high it must at least be.
 
 use zebu_proto::Stat;
 

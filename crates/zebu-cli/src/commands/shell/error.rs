@@ -116,8 +116,10 @@ pub(crate) enum TransferError {
     Subtree(SubtreeError),
     #[error("Node already exists: {0}")]
     Exists(String),
-    #[error("raising the sequence counters, above all that of {0}, creates and deletes {1} nodes; nothing was changed")]
-    Counters(String, u64),
+    #[error("Node already exists, and cannot be read for a comparison: {0}")]
+    Unreadable(String),
+    #[error("{0}; nothing was changed")]
+    Counters(String),
     #[error("import needs a file here, because standard input is a terminal or has the commands")]
     NoInput,
     #[error("cannot import {0}: {1}; nothing was changed")]
@@ -132,8 +134,11 @@ impl TransferError {
             Self::Exists(_) => {
                 "nothing was changed; -overwrite replaces data and ACLs, and cp or import with -keep adds only missing nodes"
             }
+            Self::Unreadable(_) => {
+                "nothing was changed; addauth or --auth-file presents credentials, and cp or import with -keep adds only missing nodes"
+            }
             Self::Counters(..) => {
-                "-counters raise does it anyway; with -counters leave, new sequential nodes may collide"
+                "-counters raise makes any number of writes; -counters try or leave goes on without these numbers, which are then given out again"
             }
             Self::NoInput => "import PATH FILE, or zebu shell import PATH < FILE",
             Self::Subtree(SubtreeError::Masked(_)) => {

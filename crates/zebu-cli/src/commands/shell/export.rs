@@ -1,11 +1,13 @@
 //! The format of `export` and `import`: one JSON document on each line.
 //!
 //! ```text
-//! {"zebuExport":1}
-//! {"path":"/app","data":"text","acl":[{"scheme":"world","id":"anyone","perms":"cdrwa"}]}
+//! {"zebuExport":2}
+//! {"path":"/app","data":"text","acl":[{"scheme":"world","id":"anyone","perms":"cdrwa"}],"version":3,"counter":8}
 //! {"path":"/app/item-0000000007","dataBase64":"/w==","acl":[...],"sequential":true}
 //! {"end":true}
 //! ```
+//!
+//! Format 1 lacks `version` and `counter`. Programs that know only that format refuse format 2 by its first line.
 //!
 //! The last line shows that the export is complete, because a pipe does not report that its writer has failed.
 
@@ -15,12 +17,13 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
 use serde_json::{Deserializer, Value};
-use zebu_client::subtree::{Node, relative};
+use zebu_client::subtree::{Node, Numbers, relative};
 use zebu_proto::{Acl, Owner, path, text};
 
 use crate::common::acl;
 
-pub(super) const HEAD: &str = r#"{"zebuExport":1}"#;
+pub(super) const HEAD: &str = r#"{"zebuExport":2}"#;
+pub(super) const HEAD_WITHOUT_NUMBERS: &str = r#"{"zebuExport":1}"#;
 pub(super) const END: &str = r#"{"end":true}"#;
 
 /// One node. Without `data` and `dataBase64`, its data is null.
@@ -35,6 +38,16 @@ struct Record {
     acl: Vec<Grant>,
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     sequential: bool,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    version: i32,
+    /// The number of the next sequential child.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    counter: i32,
+}
+
+#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
+const fn is_zero(number: &i32) -> bool {
+    *number == 0
 }
 
 #[derive(Serialize, Deserialize)]
@@ -60,6 +73,8 @@ pub(super) fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
         data,
         acl: node.acl.into_iter().map(grant).collect(),
         sequential: node.is_sequential,
+        version: node.numbers.version.cast_signed(),
+        counter: node.numbers.counter.cast_signed(),
     };
     writeln!(out, "{}", serde_json::to_string(&record)?)
 }
@@ -70,14 +85,16 @@ pub(super) fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
 /// Says what is wrong, and where.
 pub(super) fn parse(bytes: Vec<u8>) -> Result<Vec<Node>, String> {
     let text = match String::from_utf8(bytes) {
-        Ok(text) if text.starts_with(HEAD) => text,
+        Ok(text) if text.starts_with(HEAD) || text.starts_with(HEAD_WITHOUT_NUMBERS) => text,
         Ok(text) => text::decode(text.as_bytes()),
         Err(error) => text::decode(error.as_bytes()),
     };
     let mut values = Deserializer::from_str(&text).into_iter::<Value>();
     match &values.next().ok_or("it is empty")?.unwrap_or_default()["zebuExport"] {
         Value::Null => return Err(format!("it is not an export, which starts with {HEAD}")),
-        version if version != 1 => return Err(format!("it has format {version}, which needs a newer zebu")),
+        version if version != 1 && version != 2 => {
+            return Err(format!("it has format {version}, which needs a newer zebu"));
+        }
         _ => {}
     }
     let mut nodes: Vec<Node> = Vec::new();
@@ -123,6 +140,10 @@ fn node(value: Value) -> Result<Node, String> {
         },
         path: record.path,
         owner: Owner::None,
+        numbers: Numbers {
+            counter: record.counter.try_into().map_err(|_| "the counter is negative")?,
+            version: record.version.cast_unsigned(),
+        },
         is_sequential: record.sequential,
     })
 }

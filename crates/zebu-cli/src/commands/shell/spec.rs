@@ -147,7 +147,7 @@ const ACL: OptionSpec = valued("acl", "acl", "give all nodes this ACL instead of
 const COUNTERS: OptionSpec = valued(
     "counters",
     "how",
-    "raise: new sequential nodes get higher numbers, however long that takes; leave: they may collide",
+    "which sequence counters and versions to keep: raise (all, however long it takes), try, or leave (none)",
 );
 const PATH: &[Argument] = &[required("path")];
 
@@ -279,9 +279,16 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec {
         verb: Verb::Export,
         name: "export",
-        options: &[ACL],
+        options: &[
+            ACL,
+            valued(
+                "counters",
+                "how",
+                "leave: write format 1 for an older zebu, without counters and versions",
+            ),
+        ],
         arguments: &[required("path"), optional("file")],
-        about: "write a subtree with data and ACLs to standard output or a new file",
+        about: "write a subtree with data, ACLs, counters and versions to standard output or a new file",
         examples: &["export /app", "export /app app.jsonl"],
     },
     Spec {

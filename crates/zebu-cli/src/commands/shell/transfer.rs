@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use indicatif::ProgressBar;
 use serde_json::json;
 use zebu_client::Client;
-use zebu_client::subtree::{self, Action, Existing, Node, Plan, Subtree, SubtreeError, Summary};
+use zebu_client::subtree::{self, Action, Existing, Node, Numbers, Plan, Subtree, SubtreeError, Summary};
 
 use super::command::trees::{Route, Transfer};
 use super::error::{On as _, ShellError, TransferError};
@@ -16,9 +16,8 @@ use super::outcome::Outcome;
 use super::sink::Sink;
 use crate::common::options::progress;
 use crate::common::path::{Chroot, NodePath};
-
-/// Steps of sequence counters that need no consent. They add about a gigabyte to the servers' logs.
-const COUNTER_STEPS_MAX: u64 = 10_000_000;
+use crate::common::rises::{self, Counters};
+use crate::common::source::note;
 
 /// One transfer, with what it needs of the shell.
 pub(super) struct Job<'a> {
@@ -58,13 +57,19 @@ impl Job<'_> {
                 return Ok(());
             }
         };
-        Ok(sink.put(&report(&[
+        let mut counts = vec![
             ("created", "created", summary.created),
             ("updated", "updated", summary.updated),
             ("same", "already the same", summary.same),
             ("kept", "different and kept", summary.kept),
             ("ephemeral", "ephemeral and left out", summary.ephemeral),
-        ]))?)
+        ];
+        let rare = [
+            ("unreadable", "unreadable and kept", summary.unreadable),
+            ("behind", "with a lower counter or version", summary.behind),
+        ];
+        counts.extend(rare.into_iter().filter(|(.., count)| *count > 0));
+        Ok(sink.put(&report(&counts))?)
     }
 
     fn existing(&self) -> Existing {
@@ -133,21 +138,16 @@ impl Job<'_> {
     /// Rejects a plan that needs a decision of the user.
     fn review(&self, plan: &mut Plan) -> Result<(), ShellError> {
         let shown = |path| self.chroot.strip(path).to_owned();
-        if self.transfer.existing.is_none()
-            && let Some(kept) = plan.changes().find(|change| change.action == Action::Kept)
-        {
-            return Err(TransferError::Exists(shown(kept.path)).into());
-        }
-        let steps: u64 = plan.counters().map(|(_, steps)| u64::from(steps)).sum();
-        match (
-            self.transfer.raises_counters,
-            plan.counters().max_by_key(|(_, steps)| *steps),
-        ) {
-            (None, Some((path, _))) if steps > COUNTER_STEPS_MAX => {
-                return Err(TransferError::Counters(shown(path), steps).into());
+        for change in plan.changes().filter(|_| self.transfer.existing.is_none()) {
+            match change.action {
+                Action::Kept => return Err(TransferError::Exists(shown(change.path)).into()),
+                Action::Unreadable => return Err(TransferError::Unreadable(shown(change.path)).into()),
+                Action::Create | Action::Update { .. } | Action::Same | Action::Ephemeral => {}
             }
-            (Some(false), _) => plan.leave_counters(),
-            _ => {}
+        }
+        rises::choose(plan, self.transfer.counters).map_err(TransferError::Counters)?;
+        if let Some(warning) = rises::not_kept(plan) {
+            note(format_args!("warning: {warning}"));
         }
         Ok(())
     }
@@ -182,9 +182,13 @@ impl Job<'_> {
     fn export(&self, path: &NodePath, out: &mut dyn Write, bar: &ProgressBar) -> Result<(u64, u64), ShellError> {
         let (root, mut exported, mut ephemeral) = (self.chroot.full(path), 0, 0);
         for read in bar.wrap_iter(subtree::read(self.client, &root, self.transfer.acl.as_deref())?) {
-            let (node, _) = read?;
+            let (mut node, _) = read?;
+            let mut head = export::HEAD;
+            if self.transfer.counters == Some(Counters::Leave) {
+                (head, node.numbers) = (export::HEAD_WITHOUT_NUMBERS, Numbers::default());
+            }
             if node.path == root {
-                writeln!(out, "{}", export::HEAD)?;
+                writeln!(out, "{head}")?;
             }
             if node.is_ephemeral() {
                 ephemeral += 1;

@@ -1,16 +1,18 @@
 //! `zebu restore --path`: one subtree onto running servers.
 
+use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
 use serde_json::{Value as Json, json};
-use zebu_client::subtree::{Action, Existing, Plan, Subtree};
+use zebu_client::subtree::{Action, Existing, Number, Plan, Rise, Subtree, Way};
 use zebu_client::{Client, Servers};
 
 use super::{Restore, printed};
 use crate::common::exit_codes::Failure;
 use crate::common::options::progress;
-use crate::common::source::{failed, parse_path};
+use crate::common::rises::{self, Counters, first_few};
+use crate::common::source::{failed, note, parse_path};
 use crate::common::text::one_line;
 
 /// The options that only `--path` has.
@@ -19,20 +21,9 @@ pub(super) struct SubtreeOptions {
     /// Also set the data and ACLs of nodes that exist.
     #[arg(long, conflicts_with = "data_dir")]
     overwrite: bool,
-    /// What to do with the counters of sequential nodes [default: raise, by up to ten million].
+    /// Which sequence counters and versions to raise [default: all, unless that takes over ten million writes].
     #[arg(long, value_enum, conflicts_with = "data_dir")]
     counters: Option<Counters>,
-}
-
-/// Steps of sequence counters that need no consent, as in the shell's `import`.
-const COUNTER_STEPS_MAX: u64 = 10_000_000;
-
-#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Counters {
-    /// Raise them beyond the restored numbers, with one create and one delete for each step.
-    Raise,
-    /// Leave them. New sequential nodes sort before the restored ones, and can collide with them.
-    Leave,
 }
 
 impl Restore {
@@ -48,17 +39,26 @@ impl Restore {
         let client = connector.connect(|_| ()).map_err(failed)?;
         let plan = self.carry_out(&client, subtree);
         client.close();
-        let plan = plan?;
+        let (plan, obstacle) = plan?;
+        let warnings: Vec<String> = obstacle.into_iter().chain(warnings(&plan)).collect();
         report["path"] = json!(path);
+        if let Some(listed) = report["warnings"].as_array_mut() {
+            listed.extend(warnings.iter().map(|warning| json!(warning)));
+        }
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match self.json {
             true => writeln!(out, "{}", with_plan(report, &plan)),
             false => self.print_plan(&plan, &mut out),
         };
-        printed(result.and_then(|()| out.flush()))
+        printed(result.and_then(|()| out.flush()))?;
+        for warning in warnings.iter().filter(|_| !self.json) {
+            note(format_args!("warning: {warning}"));
+        }
+        Ok(())
     }
 
-    fn carry_out(&self, client: &Client, subtree: Subtree) -> Result<Plan, Failure> {
+    /// After a dry run, also returns what would stop the restore.
+    fn carry_out(&self, client: &Client, subtree: Subtree) -> Result<(Plan, Option<String>), Failure> {
         let existing = if self.subtree.overwrite {
             Existing::Overwrite
         } else {
@@ -67,26 +67,27 @@ impl Restore {
         let bar = progress("comparing", Some(subtree.nodes.len() as u64));
         let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more)).map_err(failed)?;
         drop(bar);
-        if self.subtree.counters == Some(Counters::Leave) {
-            plan.leave_counters();
+        let obstacle = rises::choose(&mut plan, self.subtree.counters).err().map(|reason| {
+            let is_slow = plan.rises().all(|(_, rise)| rise.is_planned());
+            let way = if is_slow { "Choose --counters raise" } else { "Log in" };
+            format!(
+                "{reason}. Nothing was changed. {way}, or go on without them with --counters try or --counters leave"
+            )
+        });
+        if self.dry_run {
+            return Ok((plan, obstacle));
         }
-        if !self.dry_run {
-            let steps: u64 = plan.counters().map(|(_, steps)| u64::from(steps)).sum();
-            if self.subtree.counters.is_none() && steps > COUNTER_STEPS_MAX {
-                return Err(failed(format_args!(
-                    "raising the sequence counters takes {steps} creates and deletes; --dry-run lists them. Nothing was changed. Choose --counters raise or --counters leave"
-                )));
-            }
-            let bar = progress("restoring", Some(plan.work()));
-            plan.apply(client, &|more| bar.inc(more)).map_err(failed)?;
-        }
-        Ok(plan)
+        obstacle.map_or(Ok(()), |obstacle| Err(failed(obstacle)))?;
+        let bar = progress("restoring", Some(plan.work()));
+        plan.apply(client, &|more| bar.inc(more)).map_err(failed)?;
+        Ok((plan, None))
     }
 
     fn print_plan(&self, plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
         for change in plan.changes() {
             let remark = match change.action {
                 Action::Kept => "  (differs; --overwrite changes it)",
+                Action::Unreadable => "  (cannot be read)",
                 // After the work, only the nodes that still differ need attention.
                 _ if !self.dry_run => continue,
                 Action::Same => continue,
@@ -98,13 +99,16 @@ impl Restore {
             };
             writeln!(out, "{:<6}  {}{remark}", verb(change.action), one_line(change.path))?;
         }
-        for (parent, steps) in plan.counters().filter(|_| self.dry_run) {
-            writeln!(out, "raise   {}  (next sequence number, by {steps})", one_line(parent))?;
+        // A version is worth a line only if it takes many writes.
+        let is_shown = |rise: &Rise| rise.is_planned() && (rise.number == Number::Counter || rise.way == Way::InSteps);
+        for (path, rise) in rises::largest(plan, |rise| self.dry_run && is_shown(rise)) {
+            let (name, steps) = (rises::name(rise.number), rise.steps());
+            writeln!(out, "raise   {}  ({name}, by {steps})", one_line(path))?;
         }
         let done = plan.summary();
         writeln!(
             out,
-            "{}: {} created, {} updated, {} already equal, {} different and kept, {} ephemeral and skipped.",
+            "{}: {} created, {} updated, {} already equal, {} different and kept, {}{} ephemeral and skipped.",
             if self.dry_run {
                 "Dry run, nothing was changed. Nodes that would be"
             } else {
@@ -114,17 +118,61 @@ impl Restore {
             done.updated,
             done.same,
             done.kept,
+            match done.unreadable {
+                0 => String::new(),
+                count => format!("{count} unreadable and kept, "),
+            },
             done.ephemeral,
         )
     }
 }
 
+/// Says in what the servers still differ from the moment, and what to do about it. The most important comes last.
+fn warnings(plan: &Plan) -> Vec<String> {
+    let nodes = |action| {
+        let paths = || plan.changes().filter(move |change| change.action == action);
+        let count = paths().count();
+        (count > 0).then(|| first_few(paths().map(|change| change.path.to_owned()), count))
+    };
+    let owners: BTreeSet<_> = plan.lost_ephemerals().map(|(_, session)| session).collect();
+    let lost = (!owners.is_empty()).then(|| {
+        let paths = plan.lost_ephemerals().map(|(path, _)| path.to_owned());
+        format!(
+            "ephemeral nodes are missing and cannot be restored: {}. Their owners may still believe that they hold these locks and registrations: restart the clients that had the sessions {}",
+            first_few(paths, plan.lost_ephemerals().count()),
+            first_few(owners.iter().map(ToString::to_string), owners.len()),
+        )
+    });
+    let unreadable = nodes(Action::Unreadable).map(|nodes| {
+        format!("nodes exist but cannot be read, so they were neither compared nor restored: {nodes}. Log in with --auth-file, SASL or TLS, and run the command again")
+    });
+    let kept = nodes(Action::Kept).map(|nodes| {
+        format!("the subtree is NOT as it was at that moment. These nodes exist with other data or another ACL, and are not restored: {nodes}. To restore them too, run the command again with --overwrite")
+    });
+    [rises::not_kept(plan), lost, unreadable, kept]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
 fn with_plan(mut report: Json, plan: &Plan) -> Json {
     let done = plan.summary();
     report["nodes"] = json!({ "created": done.created, "updated": done.updated, "same": done.same, "kept": done.kept, "ephemeral": done.ephemeral });
-    report["counters"] = plan
-        .counters()
-        .map(|(path, steps)| json!({ "path": path, "steps": steps }))
+    if done.unreadable > 0 {
+        report["nodes"]["unreadable"] = json!(done.unreadable);
+    }
+    for (key, number) in [("counters", Number::Counter), ("versions", Number::Version)] {
+        let entry = |(path, rise): (&str, &Rise)| json!({ "path": path, "steps": rise.steps(), "atOnce": rise.way == Way::AtOnce });
+        let planned = rises::largest(plan, |rise| rise.is_planned() && rise.number == number);
+        report[key] = planned.into_iter().map(entry).collect();
+    }
+    report["notKept"] = rises::largest(plan, |rise| !rise.is_planned())
+        .into_iter()
+        .map(|(path, rise)| json!({ "path": path, "number": if rise.number == Number::Counter { "counter" } else { "version" }, "is": rise.from, "was": rise.to }))
+        .collect();
+    report["lostEphemerals"] = plan
+        .lost_ephemerals()
+        .map(|(path, session)| json!({ "path": path, "session": session.to_string() }))
         .collect();
     let changes = plan.changes().filter(|change| change.action != Action::Same);
     report["changes"] = changes
@@ -137,7 +185,7 @@ const fn verb(action: Action) -> &'static str {
     match action {
         Action::Create => "create",
         Action::Update { .. } => "update",
-        Action::Same | Action::Kept => "keep",
+        Action::Same | Action::Kept | Action::Unreadable => "keep",
         Action::Ephemeral => "skip",
     }
 }

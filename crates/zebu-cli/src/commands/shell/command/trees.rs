@@ -7,6 +7,7 @@ use zebu_proto::Acl;
 use super::{Given, UsageError, choice};
 use crate::common::acl;
 use crate::common::path::NodePath;
+use crate::common::rises::Counters;
 
 /// `tree`, `find` or `du`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,8 +54,8 @@ pub(crate) struct Transfer {
     pub(crate) acl: Option<Vec<Acl>>,
     /// `None` makes existing nodes an error.
     pub(crate) existing: Option<Existing>,
-    /// `None` raises sequence counters unless that takes long.
-    pub(crate) raises_counters: Option<bool>,
+    /// `None` keeps all sequence counters and versions, and fails if that is impossible or takes long.
+    pub(crate) counters: Option<Counters>,
 }
 
 /// Where the nodes of a [`Transfer`] come from and go. Without a file, the standard streams are used.
@@ -110,11 +111,12 @@ impl Given {
                 (true, false) => Some(Existing::Overwrite),
                 (false, keeps) => keeps.then_some(Existing::Keep),
             },
-            raises_counters: match self.value("counters") {
+            counters: match self.value("counters") {
                 None => None,
-                Some("raise") => Some(true),
-                Some("leave") => Some(false),
-                Some(other) => return Err(choice(other, "raise, leave")),
+                Some("raise") => Some(Counters::Raise),
+                Some("try") => Some(Counters::Try),
+                Some("leave") => Some(Counters::Leave),
+                Some(other) => return Err(choice(other, "raise, try, leave")),
             },
         })
     }

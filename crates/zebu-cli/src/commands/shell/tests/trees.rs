@@ -149,7 +149,7 @@ fn damaged_export_changes_nothing() {
     for (text, words) in [
         (String::new(), "it is empty"),
         ("create /a".into(), "not an export"),
-        (good.replace(":1}", ":2}"), "newer zebu"),
+        (good.replacen(":2}", ":3}", 1), "newer zebu"),
         (good.replace("{\"end\":true}", ""), "incomplete"),
         (good[..good.len() / 2].into(), "incomplete"),
         (good.repeat(2), "line 7: more text"),
@@ -159,8 +159,8 @@ fn damaged_export_changes_nothing() {
         (good.replace("/app/b", "/app/no/b"), "not after its parent"),
         (good.replace("/wAb", "?"), "line 6: dataBase64"),
         (
-            good.replace("/app/b\"", "/app/2000000000\",\"sequential\":true"),
-            "-counters raise",
+            good.replace("\"counter\":3", "\"counter\":-3"),
+            "line 2: the counter is negative",
         ),
     ] {
         fs::write(&file, text).unwrap();
@@ -246,6 +246,11 @@ fn move_never_loses_a_concurrent_change() {
         ("create /app/c/child new", "get /to/c/child", "new\n"),
         ("delete /app/b; create /app/b new", "get /to/b", "new\n"),
         ("setAcl /app/b world:anyone:r", "getAcl /to/b", "'world,'anyone\n: r\n"),
+        (
+            "create /app/a/gone; delete /app/a/gone",
+            "create -s /to/a/n",
+            "Created /to/a/n0000000002\n",
+        ),
         ("delete /app/b", "ls /to", "[a, c]\n"),
     ] {
         move_despite(["/app", "/to"], change).unwrap();
