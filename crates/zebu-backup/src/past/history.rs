@@ -7,7 +7,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::{ControlFlow, RangeInclusive};
 
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnHeader};
-use zebu_proto::{AclList, Owner, SessionId, Value, WallMillis, Zxid};
+use zebu_proto::{AclList, ErrorCode, Owner, SessionId, Value, WallMillis, Zxid};
 
 use super::Warning;
 use super::files::{Files, Report, Scanned, before};
@@ -37,6 +37,10 @@ pub enum Listed<'a> {
     Start(&'a TxnHeader),
     /// A node was changed.
     Change(Change<'a>),
+    /// A node was changed before the times of the query, in a log that had to be read anyway.
+    Earlier(Change<'a>),
+    /// A session has ended, or was refused the delete of a node with children. A recursive delete stops in these ways.
+    Stop(&'a TxnHeader),
     /// Changes may be missing here.
     Warning(Warning),
 }
@@ -184,12 +188,14 @@ impl<'a, B, V: FnMut(Listed<'_>) -> ControlFlow<B>> History<'a, V> {
                 deleted.iter().try_for_each(|path| {
                     self.owners.remove(path);
                     self.change(header, path, ChangeKind::SessionEnded)
-                })
+                })?;
+                (self.visit)(Listed::Stop(header))
             }
             // A multi that failed is logged with the operations before the failure, but changes nothing.
             Txn::Multi(parts) if !parts.iter().any(|part| matches!(part, Txn::Error { .. })) => {
                 parts.iter().try_for_each(|part| self.txn(header, part))
             }
+            _ if is_not_empty(txn) => (self.visit)(Listed::Stop(header)),
             Txn::Multi(_) | Txn::Check { .. } | Txn::CreateSession { .. } | Txn::Error { .. } => {
                 ControlFlow::Continue(())
             }
@@ -197,11 +203,21 @@ impl<'a, B, V: FnMut(Listed<'_>) -> ControlFlow<B>> History<'a, V> {
     }
 
     fn change(&mut self, header: &TxnHeader, path: &str, kind: ChangeKind<'_>) -> ControlFlow<B> {
-        if self.query.matches(path) && self.query.times.contains(&header.time) {
-            (self.visit)(Listed::Change(Change { header, path, kind }))?;
+        if !self.query.matches(path) || header.time > *self.query.times.end() {
+            return ControlFlow::Continue(());
         }
-        ControlFlow::Continue(())
+        let change = Change { header, path, kind };
+        (self.visit)(match header.time < *self.query.times.start() {
+            true => Listed::Earlier(change),
+            false => Listed::Change(change),
+        })
     }
+}
+
+/// Returns whether a request has failed because a node has children.
+fn is_not_empty(txn: &Txn) -> bool {
+    matches!(txn, Txn::Error { err } if *err == ErrorCode::NotEmpty.code())
+        || matches!(txn, Txn::Multi(parts) if parts.iter().any(is_not_empty))
 }
 
 const fn owner(create: &CreateTxn, session: SessionId) -> Owner {

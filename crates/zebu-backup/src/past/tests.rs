@@ -156,7 +156,7 @@ fn history(dir: &Path, path: &str) -> String {
     let mut words = Vec::new();
     let _ = Source::of_path(dir, None).unwrap().history(&query, |listed| {
         match listed {
-            Listed::Start(_) => {}
+            Listed::Start(_) | Listed::Earlier(_) | Listed::Stop(_) => {}
             Listed::Change(change) => words.push(format!(
                 "{}{}",
                 format!("{:?}", change.kind).split('(').next().unwrap(),

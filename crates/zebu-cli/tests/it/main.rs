@@ -6,6 +6,7 @@ mod activity;
 mod backup;
 mod bench;
 mod check_config;
+mod copies;
 mod descriptors;
 mod doctor;
 mod ensemble;

@@ -17,13 +17,13 @@ use zebu_testkit::workspace::Workspace;
 const ZEBU: &str = env!("CARGO_BIN_EXE_zebu");
 
 /// A server whose data directory is `data` in the folder in which commands run.
-struct Scene {
-    server: Server,
-    dir: TempDir,
+pub(crate) struct Scene {
+    pub(crate) server: Server,
+    pub(crate) dir: TempDir,
 }
 
 impl Scene {
-    fn new(setting: &str) -> Self {
+    pub(crate) fn new(setting: &str) -> Self {
         let dir = tempfile::tempdir().unwrap();
         Self {
             server: start(dir.path(), setting),
@@ -31,13 +31,13 @@ impl Scene {
         }
     }
 
-    fn session(&self) -> Session {
+    pub(crate) fn session(&self) -> Session {
         Session::new(self.server.address(), 600_000)
     }
 
     /// Runs a line of the shell, in which `$S` is the server. Returns the output and the errors.
     #[track_caller]
-    fn run(&self, line: &str, code: i32) -> String {
+    pub(crate) fn run(&self, line: &str, code: i32) -> String {
         let mut shell = Command::new("sh");
         shell
             .arg("-c")
@@ -50,12 +50,12 @@ impl Scene {
     }
 
     #[track_caller]
-    fn json(&self, line: &str) -> Value {
+    pub(crate) fn json(&self, line: &str) -> Value {
         serde_json::from_str(&self.run(&format!("{line} --json"), 0)).unwrap()
     }
 
     #[track_caller]
-    fn says(&self, line: &str, code: i32, words: &str) {
+    pub(crate) fn says(&self, line: &str, code: i32, words: &str) {
         let text = self.run(line, code);
         assert!(text.contains(words), "{line}: {text}");
     }
@@ -272,5 +272,105 @@ fn bad_input_is_explained_and_nothing_is_written() {
     ] {
         scene.says(&format!("zebu restore --from {arguments}"), code, words);
         assert!(!scene.dir.path().join("new").exists(), "{arguments}");
+    }
+}
+
+#[test]
+fn restored_parent_without_children_gives_out_no_number_again() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    client.create("/app", b"");
+    client.create("/app/numbers", b"");
+    for number in 0..50 {
+        client.create_as("/app/numbers/n-", b"", Mode::EphemeralSequential);
+        client
+            .must(&Op::delete(format!("/app/numbers/n-{number:010}"), -1))
+            .unwrap();
+    }
+    let zxid = client.ask(&Op::delete("/app/numbers", -1)).zxid - 1;
+    // First the parent is missing; then the application has created it again.
+    for meanwhile in ["true", "zebu shell -s $S create /app/numbers new"] {
+        scene.run(
+            &format!("{meanwhile} && zebu restore --from data --zxid {zxid} --path /app -s $S"),
+            0,
+        );
+        scene.says("zebu shell -s $S create -s -e /app/numbers/n-", 0, "n-0000000050");
+        scene.run("zebu shell -s $S deleteall /app/numbers", 0);
+    }
+}
+
+#[test]
+fn restore_ends_with_what_is_not_as_it_was() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    for path in ["/app", "/app/changed", "/app/secret"] {
+        client.create(path, b"old");
+    }
+    client.create_as("/app/held", b"", Mode::Ephemeral);
+    client.create_as("/app/lost", b"", Mode::Ephemeral);
+    let zxid = client
+        .ask(&Op::set_acl("/app/secret", [Acl::new(31, "ip", "192.0.2.1")]))
+        .zxid;
+    client.must(&Op::set("/app/changed", "new", -1)).unwrap();
+    client.must(&Op::delete("/app/lost", -1)).unwrap();
+    let restore = format!("zebu restore --from data --zxid {zxid} --path /app -s $S");
+    let text = scene.run(&restore, 0);
+    let lines: Vec<&str> = text.lines().collect();
+    let [.., counts, lost, unreadable, kept] = lines[..] else {
+        panic!("{text}")
+    };
+    assert!(counts.contains("1 different and kept, 1 unreadable"), "{text}");
+    let session = format!("{:#x}", client.id());
+    assert!(
+        lost.contains(": /app/lost. ") && lost.contains("restart") && lost.ends_with(&session),
+        "{text}"
+    );
+    assert!(
+        unreadable.contains("cannot be read") && unreadable.contains(": /app/secret. "),
+        "{text}"
+    );
+    assert!(
+        kept.contains(": /app/changed. ") && kept.ends_with("--overwrite"),
+        "{text}"
+    );
+    let report = scene.json(&restore);
+    assert_eq!(
+        report["lostEphemerals"],
+        json!([{ "path": "/app/lost", "session": session }])
+    );
+    assert_eq!(report["warnings"].as_array().unwrap().len(), 3);
+    scene.says(
+        "zebu shell --from data export /app/secret | zebu shell -s $S import",
+        1,
+        "cannot be read for a comparison",
+    );
+}
+
+#[test]
+fn advised_commands_undo_a_deletion_that_was_repeated() {
+    let scene = Scene::new("");
+    let (mut application, mut first) = (scene.session(), scene.session());
+    first.create("/app", b"");
+    let names = ["/app/a", "/app/b", "/app/c"];
+    names.iter().for_each(|name| first.create(name, b"data"));
+    names
+        .iter()
+        .for_each(|name| drop(first.must(&Op::delete(*name, -1)).unwrap()));
+    application.create("/app/late", b"data");
+    assert_ne!(first.ask(&Op::delete("/app", -1)).err, 0);
+    scene.run("zebu shell -s $S deleteall /app", 0);
+    application.create("/app", b"");
+    scene.run("zebu shell -s $S deleteall /app", 0);
+
+    let report = scene.json("zebu history --from data /app");
+    let last = &report["changes"].as_array().unwrap().last().unwrap()["time"];
+    let narrowed = scene.json(&format!("zebu history --from data --since {last} /app"));
+    assert_eq!(narrowed["beforeDeletion"], report["beforeDeletion"]);
+    let text = scene.run("zebu history --from data /app", 0);
+    let advised: Vec<_> = text.lines().filter_map(|line| line.split_once(": zebu ")).collect();
+    assert_eq!(advised.len(), 2, "{text}");
+    for ((_, command), expected) in advised.into_iter().zip(["[a, b, c]", "[a, b, c, late]"]) {
+        scene.run(&format!("zebu {}", command.replace("SERVER", "$S")), 0);
+        scene.says("zebu shell -s $S ls /app", 0, expected);
     }
 }

@@ -1,6 +1,7 @@
 //! `zebu history`: who changed a node, when, and to what.
 
-use std::collections::HashMap;
+mod undo;
+
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::ops::ControlFlow;
 
@@ -10,8 +11,9 @@ use clap::Args;
 use indicatif::ProgressDrawTarget;
 use serde_json::{Value as Json, json};
 use zebu_backup::past::{Change, ChangeKind, Listed, Query, Warning};
-use zebu_proto::{AclList, Owner, SessionId, Value, WallMillis, Zxid};
+use zebu_proto::{AclList, Owner, Value, WallMillis, Zxid};
 
+use self::undo::{Deletions, Undo};
 use super::printed;
 use crate::common::acl::letters;
 use crate::common::date;
@@ -21,8 +23,6 @@ use crate::common::text::one_line;
 
 /// Number of bytes of a value that are shown without `--full`.
 const SHOWN_BYTES: usize = 200;
-/// A session's deletes count as one `deleteall` while they follow each other within this time.
-const DELETE_PAUSE_MS_MAX: u64 = 10_000;
 
 /// List the changes of a node and of everything below it.
 ///
@@ -84,7 +84,8 @@ impl History {
             printed(write!(out, "{{\"changes\":["))?;
         }
         let stopped = reading.source.history(&query, |listed| {
-            let shares_screen = is_terminal || matches!(listed, Listed::Warning(_));
+            let shares_screen =
+                matches!(listed, Listed::Warning(_)) || is_terminal && matches!(listed, Listed::Change(_));
             let result = match shares_screen {
                 true => reading
                     .bar
@@ -127,24 +128,41 @@ impl History {
                     )?,
                     false => writeln!(out, "{}", one_line(&self.line(&change)))?,
                 }
-                seen.add(&change, &self.path);
+                seen.changes += 1;
+                seen.has_deletion |= matches!(change.kind, ChangeKind::Deleted) && change.path == self.path;
+                self.track(&change, seen);
             }
+            Listed::Earlier(change) => self.track(&change, seen),
+            Listed::Stop(header) => seen.deletions.add_stop(header),
         }
         Ok(())
     }
 
+    fn track(&self, change: &Change<'_>, seen: &mut Seen) {
+        // The root is never deleted.
+        if !self.node_only && self.path != "/" {
+            seen.deletions.add(change, &self.path);
+        }
+    }
+
     fn conclude(&self, seen: &Seen, out: &mut dyn Write) -> io::Result<()> {
-        let undo = seen.before_deletion.filter(|_| !self.node_only);
+        let advice = if seen.has_deletion {
+            seen.deletions.advice()
+        } else {
+            Vec::new()
+        };
         if self.json {
             let start = json!(
                 seen.start
                     .map(|(zxid, time)| json!({ "zxid": zxid.to_string(), "time": rfc_3339(time) }))
             );
             let warnings: Json = seen.warnings.iter().map(ToString::to_string).collect();
-            let undo = json!(undo.map(|zxid| zxid.to_string()));
+            let undo = json!(advice.first().map(|undo| undo.zxid.to_string()));
+            let entry = |undo: &Undo| json!({ "zxid": undo.zxid.to_string(), "nodes": undo.nodes });
+            let further: Json = advice.iter().skip(1).map(entry).collect();
             writeln!(
                 out,
-                "\n],\"searchedFrom\":{start},\"beforeDeletion\":{undo},\"warnings\":{warnings}}}"
+                "\n],\"searchedFrom\":{start},\"beforeDeletion\":{undo},\"alsoDeleted\":{further},\"warnings\":{warnings}}}"
             )?;
             return out.flush();
         }
@@ -159,15 +177,19 @@ impl History {
                 note("The source has no transactions to search. `zebu shell --from` shows the nodes in a snapshot.")
             }
         }
-        if let Some(zxid) = undo {
+        for (index, Undo { zxid, nodes }) in advice.into_iter().enumerate() {
             let logs = self
                 .source
                 .from_log_dir
                 .as_ref()
                 .map(|dir| format!(" --from-log-dir {}", quoted(&dir.to_string_lossy())));
             let (from, logs, path) = (quoted(&self.source.from), logs.unwrap_or_default(), quoted(&self.path));
+            let purpose = match index {
+                0 => "To undo the last deletion".to_owned(),
+                _ => format!("Then, for deleted nodes that were missing or older at that moment ({nodes})"),
+            };
             note(format_args!(
-                "To undo the last deletion: zebu restore --from {from}{logs} --zxid {zxid} --path {path} -s SERVER"
+                "{purpose}: zebu restore --from {from}{logs} --zxid {zxid} --path {path} -s SERVER"
             ));
         }
         Ok(())
@@ -219,27 +241,9 @@ struct Seen {
     start: Option<(Zxid, WallMillis)>,
     changes: u64,
     warnings: Vec<Warning>,
-    /// For each session whose last changes were deletes: the moment before the first, and the time of the last.
-    deleting: HashMap<SessionId, (Zxid, WallMillis)>,
-    /// The moment before a client last began to delete the whole subtree.
-    before_deletion: Option<Zxid>,
-}
-
-impl Seen {
-    fn add(&mut self, change: &Change<'_>, top: &str) {
-        self.changes += 1;
-        let (session, time) = (change.header.session, change.header.time);
-        let run = self.deleting.remove(&session);
-        if let ChangeKind::Deleted = change.kind {
-            let run = run.filter(|(_, last)| last.0.abs_diff(time.0) <= DELETE_PAUSE_MS_MAX);
-            let before = run.map_or(change.before(), |(before, _)| before);
-            if change.path == top {
-                self.before_deletion = Some(before);
-            } else {
-                self.deleting.insert(session, (before, time));
-            }
-        }
-    }
+    /// Whether a client's delete of the node itself was listed.
+    has_deletion: bool,
+    deletions: Deletions,
 }
 
 fn document(change: &Change<'_>) -> Json {
