@@ -4,15 +4,15 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use xtask::bench;
-use xtask::chaos;
-use xtask::ensemble;
-use xtask::fuzz;
-use xtask::handover;
-use xtask::interop::crash;
-use xtask::limits;
-use xtask::migration::{self, reconfiguration};
 use xtask::runner::{self, Selection};
+use xtask::suites::faults::chaos;
+use xtask::suites::faults::crash;
+use xtask::suites::faults::limits;
+use xtask::suites::java::handover;
+use xtask::suites::java::migration::{self, reconfiguration};
+use xtask::tasks::bench;
+use xtask::tasks::ensemble;
+use xtask::tasks::fuzz;
 use zebu_testkit::workspace::Workspace;
 
 /// Automation for the zebu workspace.
@@ -51,7 +51,7 @@ enum Command {
     /// Start an ensemble on this machine, report its leader, and stop the servers on Ctrl-C
     Ensemble(ensemble::Options),
     /// Let servers of the release build run out of disk space and memory
-    Room(xtask::room::Options),
+    Room(xtask::suites::faults::room::Options),
     /// Kill, pause and partition the servers of an ensemble under load, and check the replies that clients receive
     Chaos(chaos::Options),
     /// Fill the volumes and the memory of an ensemble, restore snapshots and kill members, while clients compete for a lock
@@ -63,17 +63,17 @@ enum Command {
     /// Simulate a crash at each system call, and check that both zebu and Java can recover from the resulting files
     Handover(handover::Options),
     #[command(flatten)]
-    Dist(xtask::dist::Command),
+    Dist(xtask::tasks::dist::Command),
     #[command(flatten)]
-    Containers(xtask::containers::Command),
+    Containers(xtask::suites::product::containers::Command),
     #[command(flatten)]
-    Backup(xtask::backup::Command),
+    Backup(xtask::suites::faults::backup::Command),
     #[command(flatten)]
-    Past(xtask::past::Command),
+    Past(xtask::suites::faults::past::Command),
     #[command(flatten)]
-    Lock(xtask::lock::Command),
+    Lock(xtask::suites::faults::lock::Command),
     #[command(flatten)]
-    Leaders(xtask::leaders::Command),
+    Leaders(xtask::suites::faults::leaders::Command),
     /// List the steps of `test`, each with its purpose and requirements
     Steps,
 }
@@ -87,7 +87,7 @@ fn main() -> ExitCode {
         Command::Crash(options) => Ok(runner::crash(&workspace, &options)),
         Command::Bench(options) => bench::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),
-        Command::Room(options) => xtask::room::run(&workspace, &options),
+        Command::Room(options) => xtask::suites::faults::room::run(&workspace, &options),
         Command::Ensemble(options) => ensemble::run(&workspace, &options),
         Command::Chaos(options) => chaos::run(&workspace, &options),
         Command::Limits(options) => limits::run(&workspace, &options),

@@ -3,22 +3,22 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::panic::resume_unwind;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
 
-use crate::chaos;
-use crate::context::{Context, Tally};
-use crate::install::{self, Need};
-use crate::interop::{self, crash, kazoo};
-use crate::migration::{self, reconfiguration};
-use crate::report::{self, Heartbeat, Printing, Progress, Screen, StepReport};
+use crate::harness::context::{Context, Tally};
+use crate::harness::install::{self, Need};
+use crate::harness::parallel::side_by_side;
+use crate::harness::report::{self, Heartbeat, Printing, Progress, Screen, StepReport};
 use crate::steps::{self, Machine, Step};
+use crate::suites::clients::{java_clients, kazoo};
+use crate::suites::faults::chaos;
+use crate::suites::faults::crash;
+use crate::suites::java::migration::{self, reconfiguration};
 use zebu_testkit::workspace::Workspace;
 
 /// Options of `cargo xtask test`.
@@ -113,33 +113,6 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
     })
 }
 
-/// Calls `run` with the index and the value of each element of `steps`, on `at_once` threads. Starts the steps in
-/// order, and returns the results in the same order.
-pub(crate) fn side_by_side<S: Sync, R: Send>(
-    at_once: usize,
-    steps: &[S],
-    run: impl Fn(usize, &S) -> R + Sync,
-) -> Vec<R> {
-    let next = AtomicUsize::new(0);
-    let work = || {
-        let mut done = Vec::new();
-        loop {
-            let index = next.fetch_add(1, Ordering::Relaxed);
-            let Some(step) = steps.get(index) else { return done };
-            done.push((index, run(index, step)));
-        }
-    };
-    let mut all: Vec<(usize, R)> = thread::scope(|scope| {
-        let threads: Vec<_> = (0..at_once.min(steps.len())).map(|_| scope.spawn(work)).collect();
-        let joined = threads
-            .into_iter()
-            .map(|thread| thread.join().unwrap_or_else(|panic| resume_unwind(panic)));
-        joined.flatten().collect()
-    });
-    all.sort_by_key(|(index, _)| *index);
-    all.into_iter().map(|(_, result)| result).collect()
-}
-
 /// Runs kazoo's suite on Java and saves the list of passing tests as the baseline for zebu. Returns `true` on success.
 pub fn record_kazoo(workspace: &Workspace, rounds: u32, is_ensemble: bool) -> bool {
     let setup = if is_ensemble {
@@ -165,7 +138,7 @@ pub fn record_java_clients(workspace: &Workspace, rounds: u32) -> bool {
     let what = "the tests of Java clients on the Java server";
     run_alone(workspace, "record-java-clients", what, |context| {
         install::install(context, &needs)?;
-        interop::java_clients::record(context, rounds)
+        java_clients::record(context, rounds)
     })
 }
 

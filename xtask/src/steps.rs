@@ -1,15 +1,18 @@
 //! The list of everything that `cargo xtask test` runs, in order.
 //!
-//! To add a step, write its function and add an entry here. Interop steps belong in `interop/<suite>.rs`. Builds are
+//! To add a step, write its function and add an entry here. Steps with servers belong in `suites`. Builds are
 //! listed first, followed by the steps that fail fast. Consecutive steps marked `Machine::Shared` run in parallel.
 
 use std::process::Command;
 
 use anyhow::{Result, bail};
 
-use crate::context::{Context, Tally};
-use crate::install::Need;
-use crate::{chaos, handover, interop, migration};
+use crate::harness::context::{Context, Tally};
+use crate::harness::install::Need;
+use crate::suites::clients::{differential, examples, java_clients, kazoo, kerberos, secure_clients};
+use crate::suites::faults::{backup, chaos, crash, leaders, lock, past, room};
+use crate::suites::java::{admin, datadir, handover, metrics, migration, scripts};
+use crate::suites::product::{activity, console, containers, dist, servers};
 
 /// One step of the test run.
 #[derive(Debug)]
@@ -70,63 +73,63 @@ pub const STEPS: &[Step] = &[
             Need::MavenZooKeeper38,
         ],
         machine: Machine::Alone("if no server starts, the steps after this one are pointless"),
-        run: interop::servers::run,
+        run: servers::run,
     },
     Step {
         name: "admin",
         what: "admin commands, probes and four-letter words have the fields of Java 3.9, or a reason for each difference; probes notice a lost quorum; a snapshot is restored on Java members too",
         needs: &[Need::Java, Need::DebianZooKeeper, Need::MavenZooKeeper],
         machine: Machine::Alone("measures how soon a probe reports a lost quorum"),
-        run: interop::admin::run,
+        run: admin::run,
     },
     Step {
         name: "console",
         what: "people browse and change nodes in a real browser, see a new leader by themselves, and meet no obstacles",
         needs: &[Need::Browser, Need::Python],
         machine: Machine::Alone("measures how soon the page shows a new leader"),
-        run: interop::console::run,
+        run: console::run,
     },
     Step {
         name: "examples",
         what: "the examples in Python, Rust and Java outlive a server; their Python code passes ruff and mypy",
         needs: &[Need::Java, Need::Maven, Need::PythonLinters],
         machine: Machine::Alone("the examples choose their ports without regard to other steps"),
-        run: interop::examples::run,
+        run: examples::run,
     },
     Step {
         name: "dist",
         what: "archive, packages and wheel serve kazoo; their scripts and the release workflow pass the linters",
         needs: &[Need::PythonLinters],
         machine: Machine::Alone("compresses the program four times"),
-        run: crate::dist::step,
+        run: dist::step,
     },
     Step {
         name: "restore",
         what: "subtrees and all data return on zebu and Java ensembles; kazoo and Curator recover without a restart",
-        needs: crate::past::NEEDS,
+        needs: past::NEEDS,
         machine: Machine::Shared("waits for elections and JVMs"),
-        run: crate::past::step,
+        run: past::step,
     },
     Step {
         name: "scripts",
         what: "zkServer.sh and zkCli.sh do what images and operators call them for, and print and end as Java's",
         needs: &[Need::Java, Need::DebianZooKeeper],
         machine: Machine::Shared("waits for servers and JVMs to start"),
-        run: interop::scripts::run,
+        run: scripts::run,
     },
     Step {
         name: "containers",
         what: "the chart renders and refuses what it cannot carry out, and the image's entry point keeps values as they are",
         needs: &[Need::PythonLinters],
         machine: Machine::Shared("runs short commands, and measures no time"),
-        run: crate::containers::step,
+        run: containers::step,
     },
     Step {
         name: "kerberos",
         what: "Java's client and zebu's identify themselves by Kerberos, with a real KDC, to zebu and to Java 3.9",
         needs: &[Need::Java, Need::MavenZooKeeper, Need::Kdc],
         machine: Machine::Shared("waits for servers and JVMs to start"),
-        run: interop::kerberos::run,
+        run: kerberos::run,
     },
     Step {
         name: "secure-clients",
@@ -140,21 +143,21 @@ pub const STEPS: &[Step] = &[
             Need::Kazoo,
         ],
         machine: Machine::Shared("rejected clients retry for several seconds"),
-        run: interop::secure_clients::run,
+        run: secure_clients::run,
     },
     Step {
         name: "activity",
         what: "zebu top and zebu who find the paths and clients of an ensemble of zebu and Java servers",
         needs: &[Need::Java, Need::MavenZooKeeper],
         machine: Machine::Shared("waits for servers to start"),
-        run: interop::activity::run,
+        run: activity::run,
     },
     Step {
         name: "metrics",
         what: "Prometheus scrapes an ensemble, our alert rules and Java's fire, the dashboard has data; Telegraf reads mntr; the names are those of Java 3.9",
         needs: &[Need::Prometheus, Need::Go],
         machine: Machine::Shared("waits for alerts, which are checked once a second"),
-        run: interop::metrics::run,
+        run: metrics::run,
     },
     Step {
         name: "differential",
@@ -168,35 +171,35 @@ pub const STEPS: &[Step] = &[
             Need::Python,
         ],
         machine: Machine::Alone("an event that arrives late looks like a difference"),
-        run: interop::differential::run,
+        run: differential::run,
     },
     Step {
         name: "crash",
         what: "kill -9 and SIGTERM under write load, 50 times: nothing acknowledged is lost, nothing is there by half",
         needs: &[],
         machine: Machine::Alone("kills servers under full load"),
-        run: interop::crash::run,
+        run: crash::run,
     },
     Step {
         name: "damage",
         what: "damaged files are made up for, or refused with their name and a remedy that works",
         needs: &[],
         machine: Machine::Alone("kills servers under full load"),
-        run: interop::crash::damage::run,
+        run: crash::damage::run,
     },
     Step {
         name: "disk-faults",
         what: "a full or failing disk ends zebu with the documented exit code, and nothing acknowledged is lost",
         needs: &[Need::CClient],
         machine: Machine::Alone("fills the disk of servers under full load"),
-        run: interop::crash::faults::run,
+        run: crash::faults::run,
     },
     Step {
         name: "room",
         what: "servers on small volumes and under a memory limit refuse growth, stay up, and serve again when there is room",
         needs: &[Need::Iproute2, Need::Java, Need::DebianZooKeeper],
         machine: Machine::Alone("fills disks and memory at full speed"),
-        run: crate::room::step,
+        run: room::step,
     },
     Step {
         name: "datadir",
@@ -208,7 +211,7 @@ pub const STEPS: &[Step] = &[
             Need::MavenZooKeeper38,
         ],
         machine: Machine::Alone("starts many Java servers, which keeps all cores busy"),
-        run: interop::datadir::run,
+        run: datadir::run,
     },
     Step {
         name: "handover",
@@ -250,7 +253,7 @@ pub const STEPS: &[Step] = &[
         what: "Curator clients of followers that write without a break notice no kill or freeze of the leader",
         needs: &[Need::Iproute2, Need::Java, Need::Maven, Need::JavaClientTests],
         machine: Machine::Alone("the clients write at full speed"),
-        run: crate::leaders::busy_step,
+        run: leaders::busy_step,
     },
     Step {
         name: "comparison",
@@ -263,7 +266,7 @@ pub const STEPS: &[Step] = &[
             Need::CClient,
         ],
         machine: Machine::Alone("sessions of a second must survive"),
-        run: crate::leaders::comparison_step,
+        run: leaders::comparison_step,
     },
     Step {
         name: "lint",
@@ -277,7 +280,7 @@ pub const STEPS: &[Step] = &[
         what: "the tests of the Java client and of Curator pass on zebu wherever they pass on Java 3.9",
         needs: &[Need::Java, Need::MavenZooKeeper, Need::JavaClientTests, Need::Iproute2],
         machine: Machine::Shared("waits for timeouts of sessions and connections"),
-        run: interop::java_clients::run,
+        run: java_clients::run,
     },
     Step {
         name: "chaos",
@@ -291,14 +294,14 @@ pub const STEPS: &[Step] = &[
         what: "a backup follows zebu to S3 and Java to a folder while members, store and backup are killed; restores equal what the client was told",
         needs: &[Need::Java, Need::MavenZooKeeper],
         machine: Machine::Shared("the load is light, and each fault waits until the backup has recovered"),
-        run: crate::backup::step,
+        run: backup::step,
     },
     Step {
         name: "lock",
         what: "zebu lock and Curator compete for one lock through kills and partitions, and never hold it together",
         needs: &[Need::Java, Need::JavaClientTests, Need::Iproute2],
         machine: Machine::Shared("waits for sessions to expire"),
-        run: crate::lock::step,
+        run: lock::step,
     },
     Step {
         name: "leaders",
@@ -311,21 +314,21 @@ pub const STEPS: &[Step] = &[
             Need::JavaClientTests,
         ],
         machine: Machine::Shared("the time limits are generous, and the checks compare the order of events"),
-        run: crate::leaders::step,
+        run: leaders::step,
     },
     Step {
         name: "kazoo",
         what: "the test suite of Python's kazoo, with TLS, passwords and Kerberos, passes on zebu wherever it passes on Java 3.8.0",
         needs: &[Need::DebianZooKeeper, Need::Java, Need::Kazoo, Need::Kdc],
         machine: Machine::Shared("waits for timeouts of sessions and connections"),
-        run: interop::kazoo::run,
+        run: kazoo::run,
     },
     Step {
         name: "kazoo-ensemble",
         what: "the same with three servers that form an ensemble",
         needs: &[Need::DebianZooKeeper, Need::Java, Need::Kazoo, Need::Kdc],
         machine: Machine::Shared("waits for timeouts of sessions and connections"),
-        run: interop::kazoo::run_ensemble,
+        run: kazoo::run_ensemble,
     },
 ];
 

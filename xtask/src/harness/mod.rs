@@ -1,0 +1,14 @@
+//! What several suites or tasks need. What `#[test]` functions need too is in [`zebu_testkit`].
+
+pub(crate) mod baseline;
+pub(crate) mod certificates;
+pub(crate) mod contenders;
+pub mod context;
+pub(crate) mod dump;
+pub mod install;
+pub(crate) mod kdc;
+pub(crate) mod log_file;
+pub(crate) mod parallel;
+pub(crate) mod programs;
+pub(crate) mod protection;
+pub mod report;

@@ -1,0 +1,8 @@
+//! Client libraries work with zebu as they do with Java ZooKeeper.
+
+pub mod differential;
+pub mod examples;
+pub mod java_clients;
+pub mod kazoo;
+pub mod kerberos;
+pub mod secure_clients;

@@ -1,0 +1,252 @@
+//! One ensemble under one condition, which runs one case after the other.
+
+use std::fs;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::atomic::Ordering;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::ensemble::Setup;
+use zebu_testkit::ensemble::network::{Cut, Network};
+use zebu_testkit::process::{Process, four_letter_word};
+use zebu_testkit::random::Random;
+use zebu_testkit::server::Product;
+use zebu_testkit::workspace::Workspace;
+
+use super::case::{Case, Condition, Fault, Role};
+use super::client::{Client, Fate, LOOK, Schedule};
+use super::rule::{Group, Outcome};
+use super::{LONG_LINK, SLOW_DISK};
+use crate::suites::faults::leaders::SUITE;
+use crate::suites::faults::leaders::servers::{PATIENCE, SESSION_MS, Servers, VOTERS, side_by_side, until};
+
+/// Numbers of idle and of busy clients, for each server and each kind of session.
+const IDLE: u32 = 4;
+const BUSY: u32 = 2;
+/// The last pings before a fault are spread over this time: the interval between the pings of a session of 4 s.
+const SPREAD: Duration = Duration::from_millis(1333);
+/// How long the disks stay slow and the clients keep their time limits after a fault, at least.
+const AFTERMATH: Duration = Duration::from_secs(3);
+
+/// What all lanes share.
+pub(super) struct Site<'a> {
+    pub(super) workspace: &'a Workspace,
+    pub(super) folder: &'a Path,
+    pub(super) network: Mutex<&'a mut Network>,
+    /// Further lines for `zoo.cfg`.
+    pub(super) settings: &'a [String],
+}
+
+impl<'a> Site<'a> {
+    fn network(&self) -> MutexGuard<'_, &'a mut Network> {
+        self.network.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Delays the packets between `hosts` for as long as the returned process lives.
+    fn lengthen_links(&self, hosts: Range<usize>, delay_ms: u32) -> Result<Process> {
+        let device = format!("far{}", hosts.start);
+        let log = self.folder.join(format!("{device}.log"));
+        let mut command = Command::new(self.workspace.interop_target(SUITE).join(LONG_LINK));
+        let mut link = Process::spawn(LONG_LINK, command.arg(&device).arg(delay_ms.to_string()), &log)?;
+        link.wait_until(PATIENCE, || fs::read(&log).is_ok_and(|text| text.starts_with(b"ready")))?;
+        self.network().detour(hosts, &device)?;
+        Ok(link)
+    }
+}
+
+pub(super) struct Lane {
+    condition: &'static Condition,
+    servers: Servers,
+    /// The hosts of the servers in the network.
+    hosts: Range<usize>,
+    /// The file that holds the duration of a sync.
+    disk_speed: PathBuf,
+    _link: Option<Process>,
+}
+
+impl Lane {
+    /// Starts the servers on the hosts from `first_host` on.
+    pub(super) fn start(
+        site: &Site<'_>,
+        condition: &'static Condition,
+        product: Product,
+        first_host: usize,
+    ) -> Result<Self> {
+        let hosts = first_host..first_host + VOTERS;
+        let folder = site.folder.join(condition.name).join(product.name());
+        let disk_speed = folder.join("sync-ms");
+        let link = (condition.link_ms > 0).then(|| site.lengthen_links(hosts.clone(), condition.link_ms));
+        let link = link.transpose()?;
+        let is_local = condition.sessions[0].is_local;
+        let own = [
+            "maxClientCnxns=0".to_owned(),
+            "preAllocSize=1024".to_owned(),
+            format!("localSessionsEnabled={is_local}"),
+            format!("localSessionsUpgradingEnabled={is_local}"),
+        ];
+        let library = site.workspace.interop_target(SUITE).join(SLOW_DISK);
+        let setup = Setup {
+            tick_ms: condition.tick_ms,
+            init_limit_ticks: 2 * condition.sync_limit_ticks,
+            sync_limit_ticks: condition.sync_limit_ticks,
+            lines: [&own, site.settings].concat(),
+            environment: vec![
+                ("LD_PRELOAD".to_owned(), library.display().to_string()),
+                ("SLOW_DISK".to_owned(), disk_speed.display().to_string()),
+            ],
+            ..Setup::default()
+        };
+        let places = site.network().places()?;
+        let servers = Servers::start_with(site.workspace, &folder, product, &places[hosts.clone()], &setup)?;
+        Ok(Self {
+            condition,
+            servers,
+            hosts,
+            disk_speed,
+            _link: link,
+        })
+    }
+
+    /// Checks that the condition has its effect. Without it, both products would pass with ease.
+    pub(super) fn check_condition(&mut self) -> Result<()> {
+        let leader = self.servers.settle()?;
+        let [own, other] = [1, 2].map(|distance| self.servers.clients[(leader + distance) % VOTERS]);
+        let mut session = Session::open(own, SESSION_MS)?;
+        self.set_sync_ms(self.condition.sync_ms)?;
+        let begun = Instant::now();
+        session.must(&Op::set("/", "", -1))?;
+        let (took, least_ms) = (begun.elapsed(), self.condition.sync_ms + 2 * self.condition.link_ms);
+        self.set_sync_ms(0)?;
+        // The link counts in whole milliseconds.
+        ensure!(
+            took.as_millis() + 2 >= least_ms.into(),
+            "a write took {took:?} instead of {least_ms} ms; slow disks need a dynamically linked server"
+        );
+        let is_local = Session::renew(other, session.ticket(), 0)?.is_none();
+        ensure!(
+            is_local == self.condition.sessions[0].is_local,
+            "a new session is local: {is_local}"
+        );
+        Ok(())
+    }
+
+    /// Runs a case with new clients, and leaves the ensemble whole.
+    pub(super) fn play(&mut self, site: &Site<'_>, case: &Case) -> Result<Outcome> {
+        let leader = self.servers.ensemble.wait_until_all_serve(PATIENCE)?;
+        let victim = match case.victim {
+            Role::Leader => leader,
+            Role::Follower => (leader + 1) % VOTERS,
+        };
+        let epoch = self.epoch(leader)?;
+        let (groups, clients): (Vec<_>, Vec<_>) = self.clients(leader, victim).into_iter().unzip();
+        let schedule = &Schedule::default();
+        let (leader, fates) = thread::scope(|scope| {
+            let living = scope.spawn(|| side_by_side(clients, |client| client.live(schedule)));
+            while schedule.ready.load(Ordering::Relaxed) < groups.len() {
+                thread::sleep(Duration::from_millis(20));
+            }
+            let leader = self.disturb(site, case, victim, schedule);
+            schedule.end.get_or_init(Instant::now);
+            (leader, living.join())
+        });
+        let has_new_epoch = self.epoch(leader?)? != epoch;
+        let fates = fates.ok().context("a client panicked")??;
+        let fates: Vec<_> = groups.into_iter().zip(fates).collect();
+        ensure!(
+            case.fault != Fault::Kill
+                || fates
+                    .iter()
+                    .all(|(group, fate)| !group.is_on_victim || *fate != Fate::Kept),
+            "a client did not notice that its server was killed"
+        );
+        Ok(Outcome { fates, has_new_epoch })
+    }
+
+    /// Returns clients that depend only on the roles of the servers, and so are the same for both products.
+    fn clients(&self, leader: usize, victim: usize) -> Vec<(Group, Client)> {
+        let mut clients = Vec::new();
+        let mut random = Random::new(0);
+        for home in (0..VOTERS).map(|distance| (leader + distance) % VOTERS) {
+            for kind in self.condition.sessions {
+                for (is_busy, count) in [(false, IDLE), (true, BUSY)] {
+                    let group = Group {
+                        role: if home == leader { Role::Leader } else { Role::Follower },
+                        is_on_victim: home == victim,
+                        kind,
+                        is_busy,
+                    };
+                    for number in 0..count {
+                        // Half of the clients try the other servers in one order, and half in the other.
+                        let step = 1 + number as usize % 2;
+                        let client = Client {
+                            servers: [0, 1, 2].map(|turn| self.servers.clients[(home + turn * step) % VOTERS]),
+                            kind,
+                            is_busy,
+                            lead: SPREAD.min(kind.timeout() / 3) * (2 * number + 1) / (2 * count),
+                            random: random.fork(0),
+                        };
+                        clients.push((group, client));
+                    }
+                }
+            }
+        }
+        clients
+    }
+
+    /// Causes the fault, ends it, and waits until all servers write again. Returns the index of the leader.
+    fn disturb(&mut self, site: &Site<'_>, case: &Case, victim: usize, schedule: &Schedule) -> Result<usize> {
+        self.set_sync_ms(self.condition.sync_ms)?;
+        let begin = *schedule.fault.get_or_init(|| Instant::now() + LOOK + SPREAD);
+        let host = self.hosts.start + victim;
+        let others = || self.hosts.clone().filter(|other| *other != host);
+        let cuts = others()
+            .flat_map(|other| [Cut::hosts(host, other), Cut::hosts(other, host)])
+            .collect();
+        let member = self.servers.ensemble.member(victim);
+        thread::sleep(begin.saturating_duration_since(Instant::now()));
+        match case.fault {
+            Fault::Pause => member.pause()?,
+            Fault::Kill => member.kill()?,
+            Fault::Cut | Fault::Reset => {
+                let mut network = site.network();
+                let all = network.cuts() | &cuts;
+                network.cut(all)?;
+                if case.fault == Fault::Reset {
+                    others().try_for_each(|other| network.reset(host, other))?;
+                }
+            }
+        }
+        thread::sleep(case.duration);
+        match case.fault {
+            Fault::Pause => member.resume()?,
+            Fault::Kill => member.start()?,
+            Fault::Cut | Fault::Reset => {
+                let mut network = site.network();
+                let rest = network.cuts() - &cuts;
+                network.cut(rest)?;
+            }
+        }
+        thread::sleep(AFTERMATH);
+        self.set_sync_ms(0)?;
+        self.servers.settle()
+    }
+
+    fn set_sync_ms(&self, sync_ms: u32) -> Result<()> {
+        fs::write(&self.disk_speed, sync_ms.to_string())
+            .with_context(|| format!("cannot write {}", self.disk_speed.display()))
+    }
+
+    /// Asks the leader for its epoch, which is quicker than a write over a long link.
+    fn epoch(&self, leader: usize) -> Result<i64> {
+        until("the leader names its zxid", || {
+            let answer = four_letter_word(self.servers.clients[leader], "srvr")?;
+            let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: 0x"));
+            Ok(i64::from_str_radix(zxid.with_context(|| answer.clone())?, 16)? >> 32)
+        })
+    }
+}

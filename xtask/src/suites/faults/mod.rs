@@ -1,0 +1,10 @@
+//! Servers keep their promises when processes, networks, disks and operators fail.
+
+pub mod backup;
+pub mod chaos;
+pub mod crash;
+pub mod leaders;
+pub mod limits;
+pub mod lock;
+pub mod past;
+pub mod room;

@@ -1,0 +1,204 @@
+//! Scenarios in which real servers run out of disk space or memory. No server may end by itself in any of them.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use zebu_testkit::client::{Op, Session};
+use zebu_testkit::ensemble::disk::Disk;
+use zebu_testkit::ensemble::{Ensemble, Place, Setup, isolation};
+use zebu_testkit::server::Product;
+use zebu_testkit::workspace::Workspace;
+
+use crate::harness::context::{Context, Tally};
+
+mod disk;
+mod memory;
+
+const MIB: u64 = 1 << 20;
+/// The error `NotReadOnly`.
+const REFUSED: i32 = -119;
+/// Time limit for anything that must happen by itself.
+const PATIENCE: Duration = Duration::from_secs(40);
+
+/// Options of `cargo xtask room`.
+#[derive(Args, Clone, Debug)]
+pub struct Options {
+    /// Run only the scenarios whose names contain this text
+    #[arg(default_value = "")]
+    only: String,
+}
+
+struct Scenario {
+    name: &'static str,
+    /// The last server leads at first. A single one is standalone.
+    servers: &'static [Product],
+    /// Size of each server's volume.
+    volume_mib: u32,
+    lines: &'static [&'static str],
+    run: fn(&mut Servers) -> Result<()>,
+}
+
+const ONE: &[Product] = &[Product::Zebu];
+const THREE: &[Product] = &[Product::Zebu; 3];
+
+/// Runs `cargo xtask room` on the release build. Returns `true` if all scenarios pass.
+///
+/// # Errors
+/// When the namespaces cannot be created.
+pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
+    if !isolation::is_inside() {
+        return Ok(isolation::command(["room", &options.only])?.status()?.success());
+    }
+    let loopback = std::process::Command::new("ip")
+        .args(["link", "set", "lo", "up"])
+        .status();
+    ensure!(loopback.context("cannot start ip")?.success(), "no loopback interface");
+    let mut passes = true;
+    for scenario in all().filter(|scenario| scenario.name.contains(&options.only)) {
+        let began = Instant::now();
+        let played = play(workspace, scenario);
+        passes &= played.is_ok();
+        match played {
+            Ok(()) => println!("{}: ok in {:.1?}", scenario.name, began.elapsed()),
+            Err(error) => println!("{}: FAILED: {error:#}", scenario.name),
+        }
+    }
+    Ok(passes)
+}
+
+/// Runs the scenarios as a step of `cargo xtask test`.
+///
+/// # Errors
+/// When the namespaces cannot be created.
+pub fn step(context: &Context) -> Result<Tally> {
+    let mut tally = Tally::default();
+    for scenario in all() {
+        let (passed, output) = context.run_for_result(&mut isolation::command(["room", scenario.name])?)?;
+        context.announce(&output);
+        tally.passed += u64::from(passed);
+        tally.failed += u64::from(!passed);
+    }
+    Ok(tally)
+}
+
+fn all() -> impl Iterator<Item = &'static Scenario> {
+    disk::SCENARIOS.iter().chain(memory::SCENARIOS)
+}
+
+fn play(workspace: &Workspace, scenario: &Scenario) -> Result<()> {
+    let (folder, count) = (tempfile::tempdir()?, scenario.servers.len());
+    let mount = |sid: usize| Disk::mount(&folder.path().join(format!("{sid}/data")), scenario.volume_mib);
+    let disks = (1..=count).map(mount).collect::<Result<_>>()?;
+    let setup = Setup {
+        tick_ms: 1000,
+        lines: scenario.lines.iter().map(ToString::to_string).collect(),
+        ..Setup::default()
+    };
+    let places = Place::loopback_free(u16::try_from(count)?)?;
+    let ensemble = Ensemble::prepare(workspace, folder.path(), &setup, scenario.servers, &places)?;
+    let mut servers = Servers { ensemble, disks };
+    let mut play = || {
+        match count {
+            1 => servers.ensemble.start()?,
+            _ => servers.ensemble.start_led_by(count - 1, PATIENCE)?,
+        }
+        (scenario.run)(&mut servers)?;
+        (0..count).try_for_each(|index| servers.check_alive(index))
+    };
+    play().map_err(|error| servers.ensemble.explain(error))
+}
+
+/// The servers of a scenario, each on a volume of its own.
+struct Servers {
+    ensemble: Ensemble,
+    disks: Vec<Disk>,
+}
+
+impl Servers {
+    /// Opens a session as soon as the server accepts one.
+    fn session(&self, index: usize) -> Result<Session> {
+        until("a session is opened", || self.try_session(index))
+    }
+
+    fn try_session(&self, index: usize) -> Option<Session> {
+        Session::open(self.ensemble.members()[index].client(), 20_000).ok()
+    }
+
+    /// Waits until a new client of the server gets this result for a create.
+    fn until_create_gives(&self, index: usize, err: i32) -> Result<()> {
+        let create = Op::create_as("/probe", [], zebu_testkit::client::Mode::EphemeralSequential);
+        until(&format!("a create on server {} gives {err}", index + 1), || {
+            let mut session = self.try_session(index)?;
+            let (reply, _) = session.call(&create).ok()?;
+            session.close().ok().filter(|()| reply.err == err)
+        })
+    }
+
+    fn count_in_log(&self, index: usize, text: &str) -> usize {
+        let log = std::fs::read_to_string(self.ensemble.members()[index].log());
+        log.map_or(0, |log| log.matches(text).count())
+    }
+
+    fn until_logged(&self, index: usize, text: &str) -> Result<()> {
+        until(text, || (self.count_in_log(index, text) > 0).then_some(()))
+    }
+
+    fn check_alive(&mut self, index: usize) -> Result<()> {
+        let ended = self.ensemble.member(index).ended()?;
+        ensure!(ended.is_none(), "server {} has ended: {ended:?}", index + 1);
+        Ok(())
+    }
+
+    fn kill(&mut self, index: usize) -> Result<()> {
+        self.check_alive(index)?;
+        self.ensemble.member(index).kill()
+    }
+}
+
+fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> Result<T> {
+    let began = Instant::now();
+    loop {
+        if let Some(result) = attempt() {
+            return Ok(result);
+        }
+        ensure!(began.elapsed() < PATIENCE, "waited in vain until {what}");
+        thread::sleep(Duration::from_millis(50));
+    }
+}
+
+/// Sends requests without waiting for each reply. Returns how many were refused.
+fn refused_of(session: &mut Session, ops: impl Iterator<Item = Op>) -> Result<usize> {
+    let replies = session.call_all(&ops.collect::<Vec<_>>())?;
+    Ok(replies.iter().filter(|(reply, _)| reply.err == REFUSED).count())
+}
+
+/// Like [`refused_of`], for requests that must not be refused.
+fn send_all(session: &mut Session, ops: impl Iterator<Item = Op>) -> Result<()> {
+    let refused = refused_of(session, ops)?;
+    ensure!(refused == 0, "{refused} requests were refused");
+    Ok(())
+}
+
+/// Sends numbered requests as fast as possible until one is refused. Returns how many were sent.
+fn until_refused(session: &mut Session, op: impl Fn(usize) -> Op) -> Result<usize> {
+    for end in (64..4_000_000).step_by(64) {
+        if refused_of(session, (end - 64..end).map(&op))? > 0 {
+            return Ok(end);
+        }
+    }
+    anyhow::bail!("nothing is refused")
+}
+
+fn create(number: usize, bytes: usize) -> Op {
+    Op::create(format!("/{number}"), vec![1; bytes])
+}
+
+fn set(number: usize, bytes: usize) -> Op {
+    Op::set(format!("/{number}"), vec![2; bytes], -1)
+}
+
+fn delete(number: usize) -> Op {
+    Op::delete(format!("/{number}"), -1)
+}

@@ -1,0 +1,136 @@
+//! Tests the web console in headless Chromium, against an ensemble whose leader gets killed.
+//!
+//! `interop/console/check.py` drives the console as a user would. It also runs the accessibility checker `axe-core`,
+//! which finds problems that affect keyboard and screen reader users.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+
+use crate::harness::context::{Context, Tally};
+use zebu_testkit::client::{Mode, Op, Session};
+use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::ports;
+use zebu_testkit::server::Product;
+use zebu_testkit::workspace::Workspace;
+
+/// The accessibility checker's npm package. The version is pinned because newer releases may report more problems.
+const CHECKER: &str = "axe-core@4.14.1";
+/// Number of children of the node `/many`.
+const CHILDREN: usize = 10_000;
+/// HTML markup used as both a node's name and its data. The console must display it as plain text.
+const MARKUP: &str = "<img src=x onerror=document.title='owned'><b>bold";
+const SERVERS: u16 = 3;
+const READY_WITHIN: Duration = Duration::from_secs(30);
+const SESSION_TIMEOUT_MS: i32 = 20_000;
+
+/// Runs all checks, as a step of `cargo xtask test`.
+///
+/// # Errors
+/// When the ensemble cannot be started, or the browser does not work.
+pub fn run(context: &Context) -> Result<Tally> {
+    let folder = tempfile::tempdir().context("no temporary folder")?;
+    let admin_ports = ports::free_ports(SERVERS)?;
+    let admin_line = |index: usize| {
+        let port = usize::from(admin_ports) + index;
+        vec![
+            "admin.enableServer=true".to_owned(),
+            "admin.serverAddress=127.0.0.1".to_owned(),
+            format!("admin.serverPort={port}"),
+        ]
+    };
+    let setup = Setup {
+        tick_ms: 500,
+        lines_of: (0..usize::from(SERVERS))
+            .map(|index| (index, admin_line(index)))
+            .collect(),
+        ..Setup::default()
+    };
+    let places = Place::loopback_free(SERVERS)?;
+    let programs = vec![Product::Zebu; places.len()];
+    let mut ensemble = Ensemble::prepare(context.workspace(), folder.path(), &setup, &programs, &places)?;
+    ensemble.start()?;
+    let result = use_console(context, &mut ensemble, admin_ports).map_err(|error| ensemble.explain(error));
+    ensemble.stop(READY_WITHIN)?;
+    result
+}
+
+fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> Result<Tally> {
+    let leader = ensemble.wait_until_all_serve(READY_WITHIN)?;
+    let mut session = create_nodes(&ensemble.members()[leader])?;
+    let mut command = Command::new("python3");
+    // `-B` keeps Python from writing bytecode files next to the sources.
+    command
+        .arg("-B")
+        .arg(context.workspace().interop_source("console").join("check.py"));
+    command.arg(checker(context.workspace()));
+    for (member, port) in ensemble.members().iter().zip(admin_ports..) {
+        let process = member.pid().context("a member has no process")?;
+        command.arg(format!("{}:{process}:{port}", member.sid()));
+    }
+    let (success, output) = thread::scope(|scope| {
+        let checks = scope.spawn(|| context.run_for_result(&mut command));
+        // This client of the leader holds a lock, and reads until the leader is killed.
+        while !checks.is_finished() && session.must(&Op::Get(format!("/markup/{MARKUP}"))).is_ok() {
+            thread::sleep(Duration::from_millis(100));
+        }
+        checks.join().ok().context("the thread of the checks has panicked")?
+    })?;
+    let count = |result: &str| output.lines().filter(|line| line.starts_with(result)).count() as u64;
+    let tally = Tally {
+        passed: count("ok "),
+        failed: count("FAILED "),
+    };
+    ensure!(success && tally.passed > 0, "the checks have not been completed");
+    Ok(tally)
+}
+
+fn create_nodes(member: &zebu_testkit::ensemble::Member) -> Result<Session> {
+    let mut session = Session::open(member.client(), SESSION_TIMEOUT_MS)?;
+    let mut nodes = vec![
+        Op::create("/data", "before"),
+        Op::create("/markup", ""),
+        Op::create(format!("/markup/{MARKUP}"), MARKUP),
+        Op::create("/many", ""),
+        Op::create("/lock", ""),
+        Op::create_as(format!("/lock/{}", "long-".repeat(20)), "", Mode::EphemeralSequential),
+        Op::ChildrenAndWatch("/lock".to_owned()),
+    ];
+    nodes.extend((0..CHILDREN).map(|number| Op::create(format!("/many/child-{number:05}"), "x")));
+    for (reply, _) in session.call_all(&nodes)? {
+        ensure!(reply.err == 0, "creating a node failed with error {}", reply.err);
+    }
+    Ok(session)
+}
+
+/// Returns whether the accessibility checker is installed.
+pub(crate) fn is_installed(workspace: &Workspace) -> bool {
+    checker(workspace).exists()
+}
+
+/// Downloads the accessibility checker. It is a single file without dependencies.
+///
+/// # Errors
+/// When npm cannot download the package.
+pub(crate) fn install(context: &Context) -> Result<()> {
+    let folder = context.workspace().interop_target("console");
+    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    context.announce(&format!("{CHECKER} from npm, into {}", folder.display()));
+    let packed = context.run(
+        Command::new("npm")
+            .args(["pack", "--silent", CHECKER])
+            .current_dir(&folder),
+    )?;
+    let archive = packed.lines().last().context("npm has packed nothing")?;
+    let unpack = ["--strip-components=1", "-xzf", archive, "package/axe.min.js"];
+    context.run(Command::new("tar").args(unpack).current_dir(&folder))?;
+    Ok(())
+}
+
+fn checker(workspace: &Workspace) -> PathBuf {
+    workspace.interop_target("console").join(Path::new("axe.min.js"))
+}

@@ -1,0 +1,142 @@
+//! Tests the images and the chart. The tests themselves are in `interop/containers`.
+
+use std::collections::BTreeSet;
+use std::path::{self, PathBuf};
+use std::{env, fs, process};
+
+use anyhow::{Result, ensure};
+use zebu_testkit::java::JavaVersion;
+use zebu_testkit::workspace::Workspace;
+
+use crate::harness::context::{Context, Tally};
+use crate::harness::install::{self, Need};
+use crate::runner;
+use crate::suites::faults::chaos;
+use crate::tasks::dist::images::{IMAGE_PROGRAMS, helm, image};
+use crate::tasks::dist::{self, VERSION};
+
+const PYTHON: &[&str] = &["kazoo==2.11.0", "pytest==9.2.0", "pyyaml==6.0.5", "ruff==0.17.8"];
+const CLUSTER: &[&str] = &[
+    "kubernetes-server=1.34.3",
+    "kubernetes-node=1.34.3",
+    "kubernetes-client=1.34.3",
+    "etcd=3.4.16",
+    "coredns=1.8.4",
+    "docker-compose",
+];
+const RUNTIMES: &[(&str, &str)] = &[
+    ("catatonit", "catatonit"),
+    ("containerd", "containerd"),
+    ("ip", "iproute2"),
+    ("iptables", "iptables"),
+    ("/usr/lib/cni/bridge", "containernetworking-plugins"),
+    ("/usr/lib/podman/aardvark-dns", "aardvark-dns"),
+    ("/usr/lib/podman/netavark", "netavark"),
+];
+
+/// Tests the images and the chart.
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Run the images in containers and the chart on real pods, in namespaces of their own (needs root)
+    Containers(Options),
+}
+
+/// Options of `cargo xtask containers`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only these tests, such as test_images or test_pods (pytest's -k)
+    #[arg(default_value = "")]
+    only: String,
+    /// Put this program into the images instead of the release build
+    #[arg(long, value_name = "FILE")]
+    zebu: Option<PathBuf>,
+    /// Upgrade from this copy of Bitnami's chart instead of a small chart with the same names
+    #[arg(long, value_name = "FOLDER")]
+    bitnami: Option<PathBuf>,
+}
+
+impl Command {
+    /// Runs the command.
+    pub fn run(self, workspace: &Workspace) -> Result<bool> {
+        let Self::Containers(options) = self;
+        let workspace = match &options.zebu {
+            Some(zebu) => workspace.with_zebu_binary(path::absolute(zebu)?),
+            None => chaos::build(workspace).map(|()| workspace.clone())?,
+        };
+        let what = "the images in containers, the chart on pods";
+        Ok(runner::run_alone(&workspace, "containers", what, |context| {
+            Ok(step(context)?.plus(long(context, &options)?))
+        }))
+    }
+}
+
+/// Renders the chart and runs the entry point, as a step of `cargo xtask test`.
+///
+/// # Errors
+/// When a program cannot be installed, or a linter objects.
+pub fn step(context: &Context) -> Result<Tally> {
+    install::debian(context, &[("shellcheck", "shellcheck")])?;
+    let python = install::pypi(context, PYTHON)?;
+    let scripts = "dist/image interop/containers -name *.sh -exec shellcheck {} +";
+    context.run(process::Command::new("find").args(scripts.split(' ')))?;
+    for verb in ["check", "format --check"] {
+        let mut ruff = process::Command::new(python.join("ruff"));
+        context.run(ruff.args(verb.split(' ')).args(["--no-cache", "interop/containers"]))?;
+    }
+    pytest(
+        context,
+        process::Command::new(python.join("pytest")).args(["test_chart.py", "test_entrypoint.py"]),
+    )
+}
+
+fn long(context: &Context, options: &Options) -> Result<Tally> {
+    let workspace = context.workspace();
+    install::debian(context, &[IMAGE_PROGRAMS, RUNTIMES].concat())?;
+    install::install(context, &BTreeSet::from([Need::Java, Need::MavenZooKeeper]))?;
+    let mut folders = vec![install::pypi(context, PYTHON)?, install::conda(context, CLUSTER)?];
+    folders.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
+    let (scratch, logs) = (tempfile::tempdir()?, workspace.logs().join("containers"));
+    fs::create_dir_all(&logs)?;
+    let binary = dist::stage(context, &workspace.zebu_binary(), &scratch.path().join("release"))?;
+    context.run(process::Command::new("strip").arg(binary.program()))?;
+    image(context, &[binary], scratch.path())?;
+    let mut command = process::Command::new(workspace.interop_source("containers").join("isolate.sh"));
+    command
+        .args([scratch.path(), &logs])
+        .args(["pytest", "test_images.py", "test_pods.py", "-k", &options.only])
+        .env("PATH", env::join_paths(folders)?)
+        .env("JARS", JavaVersion::Maven39.maven_folder(workspace));
+    if let Some(chart) = &options.bitnami {
+        command.env("BITNAMI", path::absolute(chart)?);
+    }
+    pytest(context, &mut command)
+}
+
+fn pytest(context: &Context, command: &mut process::Command) -> Result<Tally> {
+    command
+        .current_dir(context.workspace().interop_source("containers"))
+        .args([
+            "-v",
+            "-rA",
+            "--tb=short",
+            "-p",
+            "no:cacheprovider",
+            "--show-capture=stdout",
+        ])
+        .env("PYTHONDONTWRITEBYTECODE", "1")
+        .env("HELM", helm(context)?)
+        .env("VERSION", VERSION)
+        .env("ZEBU", context.workspace().zebu_binary());
+    let (success, output) = context.run_for_result(command)?;
+    let mut tally = Tally::default();
+    for line in output.lines() {
+        let is_failure = line.starts_with("FAILED test_") || line.starts_with("ERROR test_");
+        tally.passed += u64::from(line.starts_with("PASSED test_"));
+        tally.failed += u64::from(is_failure);
+        if is_failure || line.starts_with("measured: ") {
+            context.announce(line);
+        }
+    }
+    ensure!(success || tally.failed > 0, "pytest could not run the tests");
+    Ok(tally)
+}

@@ -1,0 +1,164 @@
+//! `cargo xtask dist-test`, and its short form in `cargo xtask test`. The scenarios are the scripts in `dist/tests`.
+
+mod systemd;
+
+use std::ffi::OsStr;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use crate::harness::context::{Context, Tally};
+use crate::harness::install;
+use crate::tasks::dist::release::GLIBC_MINOR;
+use crate::tasks::dist::{Arch, Binary, Kind, Programs, cross, files, tools};
+
+const KINDS: [Kind; 4] = [Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Wheel];
+const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
+
+/// A part of the suite.
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Part {
+    /// shellcheck, ruff, mypy and actionlint
+    Lint,
+    /// Archive, packages and wheel serve from a temporary folder
+    Unpacked,
+    /// The programs serve with glibc 2.17; that of the other architecture in an emulator
+    OldGlibc,
+    /// Installation, upgrade and removal in containers with systemd (needs root)
+    Systemd,
+    /// `cargo check` for macOS
+    Macos,
+    /// `cargo package`, and `cargo install` from the last commit
+    Crates,
+}
+
+/// Runs the quick parts around the ordinary release build.
+///
+/// # Errors
+/// When a tool cannot be installed, or an artifact cannot be built.
+pub fn step(context: &Context) -> Result<Tally> {
+    let programs = Programs {
+        arch: Vec::new(),
+        zebu: vec![context.workspace().zebu_binary()],
+    };
+    run(context, &[Part::Lint, Part::Unpacked], &programs)
+}
+
+pub(crate) fn run(context: &Context, parts: &[Part], programs: &Programs) -> Result<Tally> {
+    let (trees, out) = (files::scratch(context)?, files::scratch(context)?);
+    let out = out.path();
+    let mut binaries = Vec::new();
+    if parts
+        .iter()
+        .any(|part| matches!(part, Part::Unpacked | Part::OldGlibc | Part::Systemd))
+    {
+        install::debian(context, &tools(&KINDS))?;
+        binaries = programs.stage(context, trees.path())?;
+        KINDS.iter().try_for_each(|kind| kind.build(context, &binaries, out))?;
+        files::write_checksums(context, out)?;
+    }
+    let mut tally = Tally::default();
+    let mut check = |name: &str, outcome: Result<()>| match outcome {
+        Ok(()) => {
+            tally.passed += 1;
+            context.announce(&format!("{name}: passed"));
+        }
+        Err(error) => {
+            tally.failed += 1;
+            context.announce(&format!("{name}: {error:#}"));
+        }
+    };
+    for part in parts {
+        match part {
+            Part::Lint => check("linters", lint(context)),
+            Part::Unpacked => {
+                for script in ["archive.sh", "unpacked.sh", "wheel.sh"] {
+                    check(script, scenario(context, out, script, &[]));
+                }
+            }
+            Part::OldGlibc => {
+                for binary in &binaries {
+                    check(
+                        &format!("old glibc on {}", binary.arch.machine()),
+                        old_glibc(context, binary, out),
+                    );
+                }
+            }
+            Part::Systemd => {
+                let system = systemd::System::prepare(context, &binaries, out)?;
+                for script in systemd::SCENARIOS {
+                    check(&format!("{script} in a container"), system.run(script));
+                }
+            }
+            Part::Macos => check("cargo check for macOS", cross::check_macos(context)),
+            Part::Crates => check("crates", crates(context)),
+        }
+    }
+    Ok(tally)
+}
+
+fn lint(context: &Context) -> Result<()> {
+    install::debian(context, &[("shellcheck", "shellcheck")])?;
+    let path = cross::path_with(install::pypi(context, &PYTHON)?)?;
+    for line in [
+        "shellcheck --external-sources $(grep -rlE '^(#!/|# shellcheck shell)' bin dist/deb dist/linux dist/tests)",
+        "ruff check --no-cache dist/python dist/tests",
+        "ruff format --no-cache --check dist/python dist/tests",
+        "mypy --strict --cache-dir=/dev/null dist/python/zebu",
+    ] {
+        context.run(Command::new("sh").args(["-c", line]).env("PATH", &path))?;
+    }
+    let actionlint = install::program(context, "actionlint", "actionlint=1.7.12")?;
+    context
+        .run(Command::new(actionlint).arg(".github/workflows/release.yml"))
+        .map(drop)
+}
+
+/// Runs a scenario on this machine, outside of the checkout.
+fn scenario(context: &Context, out: &Path, script: &str, arguments: &[&OsStr]) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let mut command = Command::new("timeout");
+    command
+        .arg("10m")
+        .arg(context.workspace().root().join("dist/tests").join(script))
+        .args(arguments)
+        .env_clear()
+        .env("PATH", cross::path_with(install::pypi(context, &PYTHON)?)?)
+        .env("DIST", out);
+    context.run(command.current_dir(&folder)).map(drop)
+}
+
+fn old_glibc(context: &Context, binary: &Binary, out: &Path) -> Result<()> {
+    let minor = binary.glibc_minor(context)?;
+    ensure!(minor == GLIBC_MINOR, "the program needs glibc 2.{minor}");
+    let machine = binary.arch.machine();
+    if binary.arch != Arch::HOST {
+        install::debian(context, &[(&format!("qemu-{machine}"), "qemu-user")])?;
+    }
+    let package = format!("sysroot_linux-{}=2.{minor}", machine.trim_start_matches("x86_"));
+    let sysroot = install::conda(context, &[&package])?.with_file_name(format!("{machine}-conda-linux-gnu/sysroot"));
+    scenario(context, out, "old-glibc.sh", &[machine.as_ref(), sysroot.as_ref()])
+}
+
+fn crates(context: &Context) -> Result<()> {
+    // Cargo takes a crate of a registry to be unchanging, so a folder of an earlier run would hide changes.
+    let target = files::scratch(context)?;
+    let cargo = |arguments: &[&str]| {
+        let mut command = Command::new(env!("CARGO"));
+        command
+            .args(arguments)
+            .args(["--locked", "--target-dir"])
+            .arg(target.path());
+        command
+    };
+    context.run(&mut cargo(&["package", "--workspace", "--allow-dirty"]))?;
+    let root = tempfile::tempdir()?;
+    let url = format!("file://{}", context.workspace().root().display());
+    context.run(
+        cargo(&["install", "--debug", "--git", &url, "zebu-cli"])
+            .arg("--root")
+            .arg(root.path()),
+    )?;
+    scenario(context, root.path(), "installed.sh", &[])
+}

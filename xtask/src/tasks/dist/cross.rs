@@ -1,0 +1,70 @@
+//! Compiles zebu for other systems. Zig is the C compiler and linker, because it can link against any release of glibc.
+//!
+//! Releases use glibc rather than musl: names are then resolved as by the system's other programs, and `memcpy` and
+//! `memcmp` are those of an ordinary build.
+
+use std::env;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+
+use super::release::{Arch, GLIBC_MINOR};
+use crate::harness::context::Context;
+use crate::harness::install;
+
+const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.15.2"];
+const RUST_WITH_SOURCES: [&str; 2] = ["rust=1.95.0", "rust-src=1.95.0"];
+
+/// Compiles the program of a release, and returns its path.
+pub(crate) fn build(context: &Context, arch: Arch) -> Result<PathBuf> {
+    let target = arch.target();
+    let folder = context.workspace().target().join("cross").join(arch.machine());
+    context.announce(&format!("compiling for {target}, which takes minutes the first time"));
+    context.run(
+        cargo(context, "rustc", &target, &folder)?
+            .arg(format!("--target={target}.2.{GLIBC_MINOR}"))
+            .arg("--profile=shipped"),
+    )?;
+    Ok(folder.join(target).join("shipped/zebu"))
+}
+
+/// Runs `cargo check` for macOS.
+pub(crate) fn check_macos(context: &Context) -> Result<()> {
+    let target = "aarch64-apple-darwin";
+    let folder = context.workspace().target().join("cross/macos");
+    // The C code of mimalloc needs a header of Apple's SDK, so its build script is left out.
+    let without_mimalloc = format!("--config=target.{target}.mimalloc.rustc-link-lib=[]");
+    context
+        .run(cargo(context, "check", target, &folder)?.args(["--target", target, &without_mimalloc]))
+        .map(drop)
+}
+
+fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<Command> {
+    let zig = install::pypi(context, &ZIG)?;
+    let mut command = Command::new(zig.join("cargo-zigbuild"));
+    command
+        .args([verb, "--locked", "--package=zebu-cli", "--bin=zebu", "--target-dir"])
+        .arg(folder);
+    command.env("PATH", path_with(zig)?);
+    let library = context.run(Command::new("rustc").args(["--print=target-libdir", "--target", target]))?;
+    if !Path::new(library.trim_end()).is_dir() {
+        let advice = format!("Rust's library for {target} is missing (`rustup target add {target}`)");
+        context.announce(&format!("{advice}; it is compiled from source"));
+        let rust = install::conda(context, &RUST_WITH_SOURCES).context(advice)?;
+        command
+            // With rustup's libraries in the path, this compiler would look for the sources in rustup's toolchain.
+            .env_remove("LD_LIBRARY_PATH")
+            .env("CARGO", rust.join("cargo"))
+            .env("RUSTC", rust.join("rustc"))
+            .env("RUSTC_BOOTSTRAP", "1")
+            .arg("-Zbuild-std");
+    }
+    Ok(command)
+}
+
+/// Returns `PATH` with `folder` in front.
+pub(crate) fn path_with(folder: PathBuf) -> Result<std::ffi::OsString> {
+    let path = env::var_os("PATH").unwrap_or_default();
+    Ok(env::join_paths([folder].into_iter().chain(env::split_paths(&path)))?)
+}

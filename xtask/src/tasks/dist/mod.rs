@@ -1,0 +1,182 @@
+//! `cargo xtask dist`: builds what users install, from the sources in `dist`.
+//!
+//! The program is compiled once for each architecture (`cross`) and put into the tree of the archive (`archive`).
+//! Every other artifact wraps files of that tree.
+
+mod archive;
+pub(crate) mod cross;
+pub(crate) mod files;
+pub(crate) mod images;
+mod materials;
+pub(crate) mod packages;
+pub(crate) mod release;
+mod wheel;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use zebu_testkit::workspace::Workspace;
+
+use crate::harness::context::{Context, Tally};
+use crate::harness::install;
+use crate::runner;
+use crate::suites::product::dist as suite;
+
+pub use archive::stage;
+pub use release::{Arch, Binary, VERSION};
+
+/// The commands for artifacts.
+#[derive(clap::Subcommand)]
+pub enum Command {
+    /// Build archives, images, the Helm chart, packages and wheels into target/dist
+    Dist {
+        /// What to build (default: everything)
+        kinds: Vec<Kind>,
+        /// The programs to wrap
+        #[command(flatten)]
+        programs: Programs,
+    },
+    /// Install archives, packages, wheels and crates as users do, and let them serve a client
+    DistTest {
+        /// What to test (default: everything)
+        parts: Vec<suite::Part>,
+        /// The programs to wrap
+        #[command(flatten)]
+        programs: Programs,
+    },
+}
+
+impl Command {
+    /// Runs the command, and returns whether it succeeded.
+    pub fn run(self, workspace: &Workspace) -> Result<bool> {
+        Ok(match self {
+            Self::Dist { kinds, programs } => runner::run_alone(workspace, "dist", "what users install", |context| {
+                dist(context, or_all(&kinds), &programs)
+            }),
+            Self::DistTest { parts, programs } => runner::run_alone(
+                workspace,
+                "dist-test",
+                "the artifacts work where users install them",
+                |context| suite::run(context, or_all(&parts), &programs),
+            ),
+        })
+    }
+}
+
+/// A kind of artifact.
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub enum Kind {
+    /// Archives with the layout of Apache's
+    Binary,
+    /// Packages for Debian and Ubuntu
+    Deb,
+    /// Packages for Red Hat, Fedora and SUSE
+    Rpm,
+    /// Python wheels with fixtures for pytest
+    Wheel,
+    /// Container images
+    Image,
+    /// The Helm chart
+    Chart,
+}
+
+impl Kind {
+    /// Returns the programs of the system that build this kind, each with its Debian package.
+    fn tools(self) -> &'static [(&'static str, &'static str)] {
+        match self {
+            Self::Binary => &[("tar", "tar"), ("gzip", "gzip")],
+            Self::Deb => &[("dpkg-deb", "dpkg"), ("gzip", "gzip"), ("readelf", "binutils")],
+            Self::Rpm => &[("rpmbuild", "rpm"), ("gzip", "gzip"), ("readelf", "binutils")],
+            Self::Wheel => &[("python3", "python3-venv"), ("readelf", "binutils")],
+            Self::Image => images::IMAGE_PROGRAMS,
+            Self::Chart => &[],
+        }
+    }
+
+    pub(crate) fn build(self, context: &Context, binaries: &[Binary], out: &Path) -> Result<()> {
+        let mut each = binaries.iter();
+        match self {
+            Self::Binary => each.try_for_each(|binary| archive::pack(context, binary, out)),
+            Self::Deb => each.try_for_each(|binary| packages::deb(context, binary, 1, out)),
+            Self::Rpm => each.try_for_each(|binary| packages::rpm(context, binary, 1, out)),
+            Self::Wheel => each.try_for_each(|binary| wheel::pack(context, binary, out)),
+            Self::Image => images::image(context, binaries, out).map(drop),
+            Self::Chart => images::chart(context, out).map(drop),
+        }
+    }
+}
+
+/// Where the programs in the artifacts come from.
+#[derive(clap::Args)]
+pub struct Programs {
+    /// Compile only for this architecture (default: both)
+    #[arg(long, value_delimiter = ',')]
+    pub(crate) arch: Vec<Arch>,
+    /// Wrap this program instead of compiling; may be given once for each architecture
+    #[arg(long, value_name = "FILE", conflicts_with = "arch")]
+    pub(crate) zebu: Vec<PathBuf>,
+}
+
+impl Programs {
+    /// Compiles the programs unless they are given, and makes their trees in `folder`.
+    pub(crate) fn stage(&self, context: &Context, folder: &Path) -> Result<Vec<Binary>> {
+        let programs: Result<Vec<PathBuf>> = if self.zebu.is_empty() {
+            or_all(&self.arch)
+                .iter()
+                .map(|arch| cross::build(context, *arch))
+                .collect()
+        } else {
+            self.zebu.iter().map(|path| Ok(std::path::absolute(path)?)).collect()
+        };
+        let programs = programs?;
+        let native = programs
+            .iter()
+            .find(|path| Arch::of(path).is_ok_and(|arch| arch == Arch::HOST));
+        let mut binaries = Vec::new();
+        for program in &programs {
+            let machine = Arch::of(program)?.machine();
+            let tree = folder.join(machine);
+            ensure!(!tree.exists(), "there are two programs for {machine}");
+            binaries.push(archive::stage_with(
+                context,
+                program,
+                native.map(PathBuf::as_path),
+                &tree,
+            )?);
+        }
+        Ok(binaries)
+    }
+}
+
+fn dist(context: &Context, kinds: &[Kind], programs: &Programs) -> Result<Tally> {
+    install::require(&tools(kinds))?;
+    let trees = files::scratch(context)?;
+    let binaries = match kinds {
+        [Kind::Chart] => Vec::new(),
+        _ => programs.stage(context, trees.path())?,
+    };
+    let out = context.workspace().target().join("dist");
+    fs::create_dir_all(&out)?;
+    for kind in kinds {
+        // An interrupted build must not leave half a file among the finished ones.
+        let unfinished = files::scratch(context)?;
+        kind.build(context, &binaries, unfinished.path())?;
+        for name in files::list(unfinished.path())? {
+            let path = out.join(&name);
+            fs::rename(unfinished.path().join(name), &path)?;
+            context.announce(&format!("{} ({} kB)", path.display(), path.metadata()?.len() / 1000));
+        }
+        files::write_checksums(context, &out)?;
+    }
+    Ok(Tally::ONE_PASSED)
+}
+
+pub(crate) fn tools(kinds: &[Kind]) -> Vec<(&'static str, &'static str)> {
+    kinds.iter().flat_map(|kind| kind.tools()).copied().collect()
+}
+
+pub(crate) fn or_all<T: ValueEnum>(chosen: &[T]) -> &[T] {
+    if chosen.is_empty() { T::value_variants() } else { chosen }
+}
