@@ -4,15 +4,13 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
+use xtask::harness::launch::{self, Launch};
 use xtask::runner::{self, Selection};
-use xtask::suites::faults::chaos;
-use xtask::suites::faults::crash;
-use xtask::suites::faults::limits;
-use xtask::suites::java::handover;
-use xtask::suites::java::migration::{self, reconfiguration};
-use xtask::tasks::bench;
-use xtask::tasks::ensemble;
-use xtask::tasks::fuzz;
+use xtask::suites::clients::{java_clients, kazoo};
+use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
+use xtask::suites::java::{handover, migration};
+use xtask::suites::product::{containers, dist as dist_test};
+use xtask::tasks::{bench, dist, ensemble, fuzz};
 use zebu_testkit::workspace::Workspace;
 
 /// Automation for the zebu workspace.
@@ -28,22 +26,11 @@ enum Command {
     /// Run every test: formatting, lints, the workspace's tests, and interop with real clients and servers
     Test(Selection),
     /// Run kazoo's suite against the Java server and record the tests that pass, as the baseline for zebu
-    RecordKazoo {
-        /// Number of runs; a test is added to the baseline only if it passes in all of them
-        #[arg(long, default_value_t = 3)]
-        rounds: u32,
-        /// Use an ensemble of three servers
-        #[arg(long)]
-        ensemble: bool,
-    },
+    RecordKazoo(Launch<kazoo::Record>),
     /// Run the Java client test suites against the Java server and record the passing tests as the baseline for zebu
-    RecordJavaClients {
-        /// Number of runs; a test is added to the baseline only if it passes in all of them
-        #[arg(long, default_value_t = 3)]
-        rounds: u32,
-    },
+    RecordJavaClients(Launch<java_clients::Record>),
     /// Kill servers repeatedly under write load, and check that no acknowledged write is lost
-    Crash(crash::Options),
+    Crash(Launch<crash::Options>),
     /// Compare zebu with the Java server: performance under load, memory, and startup time
     Bench(bench::Options),
     /// Fuzz every decoder and file reader, and fail on a finding
@@ -51,29 +38,33 @@ enum Command {
     /// Start an ensemble on this machine, report its leader, and stop the servers on Ctrl-C
     Ensemble(ensemble::Options),
     /// Let servers of the release build run out of disk space and memory
-    Room(xtask::suites::faults::room::Options),
+    Room(Launch<room::Options>),
     /// Kill, pause and partition the servers of an ensemble under load, and check the replies that clients receive
-    Chaos(chaos::Options),
+    Chaos(Launch<chaos::Options>),
     /// Fill the volumes and the memory of an ensemble, restore snapshots and kill members, while clients compete for a lock
-    Limits(limits::Options),
+    Limits(Launch<limits::Options>),
     /// Run ensembles that mix zebu and Java servers, and migrate ensembles from one to the other
-    Migrate(migration::Options),
+    Migrate(Launch<migration::Options>),
     /// Reconfigure ensembles under load, both with zebu servers only and with a mix of zebu and Java servers
-    Reconfig(reconfiguration::Options),
+    Reconfig(Launch<migration::reconfiguration::Options>),
     /// Simulate a crash at each system call, and check that both zebu and Java can recover from the resulting files
-    Handover(handover::Options),
-    #[command(flatten)]
-    Dist(xtask::tasks::dist::Command),
-    #[command(flatten)]
-    Containers(xtask::suites::product::containers::Command),
-    #[command(flatten)]
-    Backup(xtask::suites::faults::backup::Command),
-    #[command(flatten)]
-    Past(xtask::suites::faults::past::Command),
-    #[command(flatten)]
-    Lock(xtask::suites::faults::lock::Command),
-    #[command(flatten)]
-    Leaders(xtask::suites::faults::leaders::Command),
+    Handover(Launch<handover::Options>),
+    /// Build archives, images, the Helm chart, packages and wheels into target/dist
+    Dist(dist::Options),
+    /// Install archives, packages, wheels and crates as users do, and let them serve a client
+    DistTest(dist_test::Options),
+    /// Run the images in containers and the chart on real pods, in namespaces of their own (needs root)
+    Containers(Launch<containers::Options>),
+    /// Kill members, the store and a backup under load, and compare restores with what the clients were told
+    Backup(Launch<backup::Options>),
+    /// Compare the time of a backup with the time in which a server starts
+    BackupSpeed(Launch<backup::Speed>),
+    /// Restore ensembles of zebu and of Java servers while kazoo and Curator clients run
+    Restore(Launch<past::Options>),
+    /// Let zebu lock and Curator compete for one lock through kills and partitions
+    Lock(Launch<lock::Options>),
+    /// Move, kill, freeze and cut off leaders, and check what their clients notice
+    Leaders(Launch<leaders::Options>),
     /// List the steps of `test`, each with its purpose and requirements
     Steps,
 }
@@ -82,24 +73,30 @@ fn main() -> ExitCode {
     let workspace = Workspace::locate();
     let outcome = match Arguments::parse().command {
         Command::Test(selection) => runner::test(&workspace, &selection),
-        Command::RecordKazoo { rounds, ensemble } => Ok(runner::record_kazoo(&workspace, rounds, ensemble)),
-        Command::RecordJavaClients { rounds } => Ok(runner::record_java_clients(&workspace, rounds)),
-        Command::Crash(options) => Ok(runner::crash(&workspace, &options)),
         Command::Bench(options) => bench::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),
-        Command::Room(options) => xtask::suites::faults::room::run(&workspace, &options),
         Command::Ensemble(options) => ensemble::run(&workspace, &options),
-        Command::Chaos(options) => chaos::run(&workspace, &options),
-        Command::Limits(options) => limits::run(&workspace, &options),
-        Command::Migrate(options) => runner::migrate(&workspace, &options),
-        Command::Reconfig(options) => runner::reconfig(&workspace, &options),
-        Command::Handover(options) => handover::command(&workspace, &options),
-        Command::Dist(command) => command.run(&workspace),
-        Command::Containers(command) => command.run(&workspace),
-        Command::Backup(command) => command.run(&workspace),
-        Command::Past(command) => command.run(&workspace),
-        Command::Lock(command) => command.run(&workspace),
-        Command::Leaders(command) => command.run(&workspace),
+        Command::Dist(options) => Ok(launch::alone(&workspace, "dist", "what users install", |context| {
+            dist::run(context, &options)
+        })),
+        Command::DistTest(options) => Ok(launch::alone(&workspace, "dist-test", "the suite", |context| {
+            dist_test::run(context, &options)
+        })),
+        Command::RecordKazoo(suite) => suite.run(&workspace),
+        Command::RecordJavaClients(suite) => suite.run(&workspace),
+        Command::Crash(suite) => suite.run(&workspace),
+        Command::Room(suite) => suite.run(&workspace),
+        Command::Chaos(suite) => suite.run(&workspace),
+        Command::Limits(suite) => suite.run(&workspace),
+        Command::Migrate(suite) => suite.run(&workspace),
+        Command::Reconfig(suite) => suite.run(&workspace),
+        Command::Handover(suite) => suite.run(&workspace),
+        Command::Containers(suite) => suite.run(&workspace),
+        Command::Backup(suite) => suite.run(&workspace),
+        Command::BackupSpeed(suite) => suite.run(&workspace),
+        Command::Restore(suite) => suite.run(&workspace),
+        Command::Lock(suite) => suite.run(&workspace),
+        Command::Leaders(suite) => suite.run(&workspace),
         Command::Steps => {
             runner::list();
             Ok(true)

@@ -1,25 +1,19 @@
 //! `cargo xtask test`: installs the requirements of the selected steps, runs the steps in order, and reports the
 //! results.
 
-use std::collections::BTreeSet;
-use std::fs;
 use std::sync::LazyLock;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 use clap::Args;
-
-use crate::harness::context::{Context, Tally};
-use crate::harness::install::{self, Need};
-use crate::harness::parallel::side_by_side;
-use crate::harness::report::{self, Heartbeat, Printing, Progress, Screen, StepReport};
-use crate::steps::{self, Machine, Step};
-use crate::suites::clients::{java_clients, kazoo};
-use crate::suites::faults::chaos;
-use crate::suites::faults::crash;
-use crate::suites::java::migration::{self, reconfiguration};
 use zebu_testkit::workspace::Workspace;
+
+use crate::harness::context::Tally;
+use crate::harness::install::{self, Need};
+use crate::harness::launch;
+use crate::harness::parallel::side_by_side;
+use crate::harness::report::{self, Printing, Progress, Screen, StepReport};
+use crate::steps::{self, Machine, Step};
 
 /// Options of `cargo xtask test`.
 #[derive(Args, Clone, Debug, Default)]
@@ -30,12 +24,21 @@ pub struct Selection {
     /// Install nothing; a step whose requirements are missing fails and lists them
     #[arg(long)]
     pub skip_install: bool,
+    /// Let a step fail, instead of skipping it, if it needs something that cannot be installed; --only implies this
+    #[arg(long)]
+    pub no_skips: bool,
+}
+
+impl Selection {
+    fn may_skip(&self) -> bool {
+        !self.no_skips && !self.skip_install && self.only.is_empty()
+    }
 }
 
 /// Maximum number of `Machine::Shared` steps that run in parallel.
 const SIDE_BY_SIDE: usize = 3;
 
-/// Runs the selected steps and returns `true` if all passed. Later steps run even if an earlier one fails.
+/// Runs the selected steps and returns `true` if none failed. Later steps run even if an earlier one fails.
 ///
 /// # Errors
 /// When the selection names an unknown step. Every other error is reported as a failed step.
@@ -45,11 +48,15 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     let (screen, total) = (Screen::new(), installations + chosen.len());
     let installation = LazyLock::new(|| {
         (!selection.skip_install).then(|| {
-            let needs: BTreeSet<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
+            let needs: Vec<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
             let what = "what the steps need from outside";
             let progress = Progress::start_on(&screen, Printing::AtOnce, 1, total, "install", what);
-            run_one(workspace, "install", &progress, |context| {
-                install::install(context, &needs)
+            launch::step(workspace, "install", &progress, |context| {
+                match install::install(context, &needs) {
+                    Err(error) if selection.may_skip() => context.announce(&format!("{error:#}")),
+                    outcome => outcome?,
+                }
+                Ok(Tally::default())
             })
         })
     });
@@ -66,6 +73,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
                 workspace,
                 &screen,
                 group,
+                selection.may_skip(),
                 installations + reports.len(),
                 total,
             ));
@@ -77,19 +85,30 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
 }
 
 /// Runs a group of steps concurrently. Progress output numbers them starting at `before + 1`, out of `total`.
-fn run_group(workspace: &Workspace, screen: &Screen, group: &[&Step], before: usize, total: usize) -> Vec<StepReport> {
+fn run_group(
+    workspace: &Workspace,
+    screen: &Screen,
+    group: &[&Step],
+    may_skip: bool,
+    before: usize,
+    total: usize,
+) -> Vec<StepReport> {
     let printing = match group {
         [_] => Printing::AtOnce,
         _ => Printing::AtTheEnd,
     };
     let run = |index: usize, step: &&Step| {
         let progress = Progress::start_on(screen, printing, before + index + 1, total, step.name, step.what);
-        run_one(workspace, step.name, &progress, |context| {
-            if let Some(missing) = install::missing(context.workspace(), step.needs) {
-                bail!("not run, because this is missing: {missing}");
+        match install::missing(workspace, step.needs) {
+            Some(missing) if may_skip => {
+                progress.finish(&format!("    {} skipped: it needs {missing}", step.name));
+                StepReport::skipped(step.name, missing)
             }
-            (step.run)(context)
-        })
+            missing => launch::step(workspace, step.name, &progress, |context| match missing {
+                Some(missing) => bail!("not run, because this is missing: {missing}"),
+                None => (step.run)(context),
+            }),
+        }
     };
     // Run low-priority steps on an extra thread, so that they do not count against the limit on parallel steps.
     let spare = group.partition_point(|step| matches!(step.machine, Machine::Spare(_)));
@@ -113,93 +132,6 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
     })
 }
 
-/// Runs kazoo's suite on Java and saves the list of passing tests as the baseline for zebu. Returns `true` on success.
-pub fn record_kazoo(workspace: &Workspace, rounds: u32, is_ensemble: bool) -> bool {
-    let setup = if is_ensemble {
-        kazoo::Setup::Ensemble
-    } else {
-        kazoo::Setup::Alone
-    };
-    let needs = BTreeSet::from([Need::DebianZooKeeper, Need::Java, Need::Kazoo, Need::Kdc]);
-    run_alone(
-        workspace,
-        "record-kazoo",
-        "kazoo's suite on the Java server",
-        |context| {
-            install::install(context, &needs)?;
-            kazoo::record(context, setup, rounds)
-        },
-    )
-}
-
-/// Records which tests pass on Java, as the `java-clients` step's baseline. Returns `true` on success.
-pub fn record_java_clients(workspace: &Workspace, rounds: u32) -> bool {
-    let needs = BTreeSet::from([Need::Java, Need::MavenZooKeeper, Need::JavaClientTests, Need::Iproute2]);
-    let what = "the tests of Java clients on the Java server";
-    run_alone(workspace, "record-java-clients", what, |context| {
-        install::install(context, &needs)?;
-        java_clients::record(context, rounds)
-    })
-}
-
-/// Runs the `crash` step with the given options. Returns `true` if no data was lost.
-pub fn crash(workspace: &Workspace, options: &crash::Options) -> bool {
-    let what = "kill -9 under write load loses nothing";
-    run_alone(workspace, "crash", what, |context| crash::run_with(context, options))
-}
-
-/// Runs the tests of `cargo xtask migrate`, which are more extensive than the `migration` step. Returns `true` if all
-/// passed.
-///
-/// # Errors
-/// When zebu cannot be built.
-pub fn migrate(workspace: &Workspace, options: &migration::Options) -> Result<bool> {
-    if let Some(old) = &options.upgrade_from {
-        if options.upgrade_to.is_none() {
-            chaos::build(workspace)?;
-        }
-        let new = options.upgrade_to.clone().unwrap_or_else(|| workspace.zebu_binary());
-        let what = "ensembles with TLS and SASL go from an older zebu to a newer one";
-        return Ok(run_alone(workspace, "upgrade", what, |context| {
-            migration::upgrade(context, old, &new)
-        }));
-    }
-    let what = "zebu and Java servers in one ensemble, and ensembles that go from one to the other";
-    with_all_servers(workspace, "migrate", what, |context| migration::run(context, options))
-}
-
-/// Runs the tests of `cargo xtask reconfig`, which are more extensive than the `reconfiguration` step. Returns `true`
-/// if all passed.
-///
-/// # Errors
-/// When zebu cannot be built.
-pub fn reconfig(workspace: &Workspace, options: &reconfiguration::Options) -> Result<bool> {
-    let what = "the servers of ensembles change while clients work";
-    with_all_servers(workspace, "reconfig", what, |context| {
-        reconfiguration::run(context, options)
-    })
-}
-
-/// Builds zebu, installs every Java ZooKeeper release, and calls `run`. Progress is displayed as for a test step.
-fn with_all_servers(
-    workspace: &Workspace,
-    name: &'static str,
-    what: &str,
-    run: impl FnOnce(&Context) -> Result<Tally>,
-) -> Result<bool> {
-    chaos::build(workspace)?;
-    let needs = BTreeSet::from([
-        Need::Java,
-        Need::DebianZooKeeper,
-        Need::MavenZooKeeper,
-        Need::MavenZooKeeper38,
-    ]);
-    Ok(run_alone(workspace, name, what, |context| {
-        install::install(context, &needs)?;
-        run(context)
-    }))
-}
-
 /// Prints the list of steps.
 pub fn list() {
     for step in steps::STEPS {
@@ -210,7 +142,7 @@ pub fn list() {
             Machine::Spare(reason) => println!("{:20}   runs beside the next step: {reason}", ""),
         }
         for need in step.needs {
-            println!("{:20}   needs {}", "", need.what());
+            println!("{:20}   needs {}", "", need.advice());
         }
     }
 }
@@ -224,77 +156,6 @@ fn choose(only: &[String]) -> Result<Vec<&'static Step>> {
     }
     let wanted = |step: &&Step| only.is_empty() || only.iter().any(|name| name == step.name);
     Ok(steps::STEPS.iter().filter(wanted).collect())
-}
-
-/// Runs a standalone command, such as `cargo xtask crash`, as if it were a single test step. Returns whether it passed.
-pub(crate) fn run_alone(
-    workspace: &Workspace,
-    name: &'static str,
-    what: &str,
-    run: impl FnOnce(&Context) -> Result<Tally>,
-) -> bool {
-    run_one(workspace, name, &Progress::start(1, 1, name, what), run).passed()
-}
-
-fn run_one(
-    workspace: &Workspace,
-    name: &'static str,
-    progress: &Progress,
-    run: impl FnOnce(&Context) -> Result<Tally>,
-) -> StepReport {
-    let heartbeat = Heartbeat::start(name, progress);
-    let start = Instant::now();
-    let mut said = Vec::new();
-    let outcome = Context::new(workspace.clone(), name, progress.clone()).and_then(|context| {
-        let outcome = run(&context);
-        if !matches!(&outcome, Ok(tally) if tally.failed == 0) {
-            show_log(progress, &context);
-            said = context.announced();
-        }
-        outcome
-    });
-    if let Err(error) = &outcome {
-        said.extend(format!("{error:#}").lines().map(str::to_owned));
-    }
-    drop(heartbeat);
-    let took = start.elapsed();
-    let tally = judge(progress, name, outcome, took);
-    StepReport {
-        name,
-        tally,
-        took,
-        said,
-    }
-}
-
-/// Prints the result of a step. An error counts as one failed check.
-fn judge(progress: &Progress, name: &str, outcome: Result<Tally>, took: Duration) -> Tally {
-    let seconds = took.as_secs_f64();
-    match outcome {
-        Ok(tally) if tally.failed == 0 => {
-            progress.finish(&format!("    {name} passed ({} checks, {seconds:.1} s)", tally.passed));
-            tally
-        }
-        Ok(tally) => {
-            progress.finish(&format!(
-                "    {name} FAILED ({} of its checks, {seconds:.1} s)",
-                tally.failed
-            ));
-            tally
-        }
-        Err(error) => {
-            progress.finish(&format!("    {name} FAILED ({seconds:.1} s): {error:#}"));
-            Tally { passed: 0, failed: 1 }
-        }
-    }
-}
-
-/// Prints the complete log of a failed step.
-fn show_log(progress: &Progress, context: &Context) {
-    let bytes = fs::read(context.log_path()).unwrap_or_default();
-    for line in String::from_utf8_lossy(&bytes).lines() {
-        progress.line(&format!("    | {line}"));
-    }
 }
 
 #[cfg(test)]
@@ -320,6 +181,28 @@ mod tests {
             result
         });
         assert_eq!(results, ["0 first", "1 second"]);
+    }
+
+    #[test]
+    fn step_is_skipped_only_in_a_plain_run() {
+        let plain = Selection::default;
+        assert!(plain().may_skip());
+        assert!(
+            !Selection {
+                no_skips: true,
+                ..plain()
+            }
+            .may_skip()
+        );
+        assert!(
+            !Selection {
+                only: vec!["kazoo".to_owned()],
+                ..plain()
+            }
+            .may_skip()
+        );
+        let script = std::fs::read_to_string(Workspace::locate().root().join(".ci/run")).unwrap();
+        assert!(script.contains("cargo xtask test --no-skips"));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 
 /// Polling interval for conditions with no notification, such as a port opening or another process exiting.
 const POLL: Duration = Duration::from_millis(10);
@@ -73,6 +73,13 @@ impl Process {
         self.child
             .try_wait()
             .with_context(|| format!("cannot look at {}", self.name))
+    }
+
+    /// Like [`Process::ended`], but leaves the status to be collected later.
+    pub fn has_ended(&self) -> bool {
+        let options = WaitIdOptions::EXITED | WaitIdOptions::NOHANG | WaitIdOptions::NOWAIT;
+        // The call fails if the status has been collected already.
+        !matches!(waitid(WaitId::Pid(Pid::from_child(&self.child)), options), Ok(None))
     }
 
     /// Waits until `ready` returns true.

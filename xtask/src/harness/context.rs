@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader, Read, Write as _};
+use std::iter::Sum;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,6 +28,14 @@ impl Tally {
     /// A tally with one passed check.
     pub const ONE_PASSED: Self = Self { passed: 1, failed: 0 };
 
+    /// Returns the tally of one check.
+    pub fn of(has_passed: bool) -> Self {
+        Self {
+            passed: has_passed.into(),
+            failed: (!has_passed).into(),
+        }
+    }
+
     /// Returns the sum of the two tallies.
     #[must_use]
     pub fn plus(self, other: Self) -> Self {
@@ -34,6 +43,12 @@ impl Tally {
             passed: self.passed + other.passed,
             failed: self.failed + other.failed,
         }
+    }
+}
+
+impl Sum for Tally {
+    fn sum<I: Iterator<Item = Self>>(tallies: I) -> Self {
+        tallies.fold(Self::default(), Self::plus)
     }
 }
 
@@ -45,7 +60,8 @@ pub struct Context {
     workspace: Workspace,
     log: Arc<Mutex<File>>,
     log_path: PathBuf,
-    progress: Progress,
+    /// Without a display, results go to standard output.
+    progress: Option<Progress>,
     announced: Arc<Mutex<Vec<String>>>,
 }
 
@@ -54,7 +70,7 @@ impl Context {
     ///
     /// # Errors
     /// When the log cannot be created.
-    pub fn new(workspace: Workspace, name: &str, progress: Progress) -> Result<Self> {
+    pub fn new(workspace: Workspace, name: &str, progress: Option<Progress>) -> Result<Self> {
         let folder = workspace.logs();
         fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
         let log_path = folder.join(format!("{name}.log"));
@@ -80,14 +96,17 @@ impl Context {
 
     /// Writes a line to the log and shows it as the step's current activity.
     pub fn say(&self, line: &str) {
-        self.progress.detail(line);
+        self.progress.iter().for_each(|progress| progress.detail(line));
         write_line(&self.log, line);
     }
 
     /// Prints lines and also writes them to the log. Use this for results that should always be visible.
     pub fn announce(&self, text: &str) {
         for line in text.lines() {
-            self.progress.line(&format!("    {line}"));
+            match &self.progress {
+                Some(progress) => progress.line(&format!("    {line}")),
+                None => println!("{line}"),
+            }
             write_line(&self.log, line);
             let mut announced = self.announced.lock().unwrap_or_else(PoisonError::into_inner);
             announced.push(line.to_owned());
@@ -155,8 +174,7 @@ impl Context {
         // Treat a read error as the end of the output. The exit status decides whether the command succeeded.
         while reader.read_until(b'\n', &mut bytes).is_ok_and(|count| count > 0) {
             let line = String::from_utf8_lossy(&bytes).trim_end().to_owned();
-            self.progress.detail(&line);
-            write_line(&self.log, &line);
+            self.say(&line);
             all.push_str(&line);
             all.push('\n');
             bytes.clear();

@@ -15,7 +15,7 @@ use crate::harness::programs;
 use zebu_testkit::client::{Acl, Answer, Op, Session, Stat};
 use zebu_testkit::java::JavaVersion;
 
-use crate::suites::java::datadir::load::SUPER;
+use zebu_testkit::superuser;
 
 /// Maximum number of differences to show, because one fault can cause many.
 const SHOWN_MAX: usize = 6;
@@ -223,10 +223,7 @@ pub(crate) fn remove_empty_logs(folder: &Path) -> Result<()> {
 /// Reads all of a server's data through a temporary session. No other client may write at the same time.
 pub(crate) fn live(address: SocketAddr) -> Result<Dump> {
     let mut session = Session::open(address, 10_000)?;
-    session.must(&Op::Auth {
-        scheme: "digest".to_owned(),
-        credentials: SUPER.to_owned(),
-    })?;
+    session.must(&superuser::auth())?;
     let mut dump = Dump::default();
     let mut level = vec!["/".to_owned()];
     while !level.is_empty() {

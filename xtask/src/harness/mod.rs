@@ -7,6 +7,7 @@ pub mod context;
 pub(crate) mod dump;
 pub mod install;
 pub(crate) mod kdc;
+pub mod launch;
 pub(crate) mod log_file;
 pub(crate) mod parallel;
 pub(crate) mod programs;

@@ -4,6 +4,8 @@ use std::panic::resume_unwind;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
+use anyhow::{Result, anyhow};
+
 /// Calls `run` with the index and the value of each element of `steps`, on `at_once` threads. Starts the steps in
 /// order, and returns the results in the same order.
 pub(crate) fn side_by_side<S: Sync, R: Send>(
@@ -29,4 +31,17 @@ pub(crate) fn side_by_side<S: Sync, R: Send>(
     });
     all.sort_by_key(|(index, _)| *index);
     all.into_iter().map(|(_, result)| result).collect()
+}
+/// Does the work for each item in a thread of its own. Returns the results in the order of the items.
+pub(crate) fn all_at_once<I: Send, T: Send>(
+    items: impl IntoIterator<Item = I>,
+    work: impl Fn(I) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(|| work(item))).collect();
+        threads
+            .into_iter()
+            .map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?)
+            .collect()
+    })
 }

@@ -172,7 +172,7 @@ impl Drop for Heartbeat {
 }
 
 /// Result of one step.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct StepReport {
     /// The step's name.
     pub name: &'static str,
@@ -182,10 +182,21 @@ pub struct StepReport {
     pub took: Duration,
     /// The result lines that a failed step printed, followed by its error message. Empty if the step passed.
     pub said: Vec<String>,
+    /// What is missing, if the step was skipped.
+    pub lacks: Option<String>,
 }
 
 impl StepReport {
-    /// Returns whether all checks passed.
+    /// Returns the report of a step that did not run, because `missing` is missing.
+    pub fn skipped(name: &'static str, missing: String) -> Self {
+        Self {
+            name,
+            lacks: Some(missing),
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether no check failed.
     pub fn passed(&self) -> bool {
         self.tally.failed == 0
     }
@@ -206,7 +217,7 @@ pub fn failures(reports: &[StepReport]) -> String {
     text
 }
 
-/// Returns the table of steps, followed by the line `N passed, N failed`, which counts individual checks.
+/// Returns the table of steps and what the skipped ones need, followed by the line `N passed, N failed`, which counts individual checks.
 pub fn table(reports: &[StepReport]) -> String {
     let width = reports
         .iter()
@@ -214,12 +225,16 @@ pub fn table(reports: &[StepReport]) -> String {
         .max()
         .unwrap_or(0)
         .max("step".len());
-    let mut text = format!("{:width$}  result  seconds  passed  failed\n", "step");
+    let mut text = format!("{:width$}  result   seconds  passed  failed\n", "step");
     let mut total = Tally::default();
     for report in reports {
-        let result = if report.passed() { "passed" } else { "FAILED" };
+        let result = match (&report.lacks, report.passed()) {
+            (Some(_), _) => "skipped",
+            (None, true) => "passed",
+            (None, false) => "FAILED",
+        };
         text.push_str(&format!(
-            "{:width$}  {result}  {:7.1}  {:6}  {:6}\n",
+            "{:width$}  {result:7}  {:7.1}  {:6}  {:6}\n",
             report.name,
             report.took.as_secs_f64(),
             report.tally.passed,
@@ -227,7 +242,14 @@ pub fn table(reports: &[StepReport]) -> String {
         ));
         total = total.plus(report.tally);
     }
-    text.push_str(&format!("\n{} passed, {} failed\n", total.passed, total.failed));
+    let need = |report: &StepReport| Some(format!("    {} needs {}\n", report.name, report.lacks.as_ref()?));
+    let needs: Vec<String> = reports.iter().filter_map(need).collect();
+    let mut last = format!("\n{} passed, {} failed", total.passed, total.failed);
+    if !needs.is_empty() {
+        text.push_str(&format!("\nSkipped:\n{}", needs.concat()));
+        last.push_str(&format!("; steps skipped: {}", needs.len()));
+    }
+    text.push_str(&(last + "\n"));
     text
 }
 
@@ -243,18 +265,20 @@ mod tests {
                 tally: Tally::ONE_PASSED,
                 took: Duration::from_millis(1500),
                 said: vec!["all is well".to_owned()],
+                lacks: None,
             },
             StepReport {
                 name: "longer",
                 tally: Tally { passed: 3, failed: 2 },
                 took: Duration::from_secs(61),
                 said: (0..50).map(|number| format!("line {number}")).collect(),
+                lacks: None,
             },
         ];
         let expected = "\
-step    result  seconds  passed  failed
-a       passed      1.5       1       0
-longer  FAILED     61.0       3       2
+step    result   seconds  passed  failed
+a       passed       1.5       1       0
+longer  FAILED      61.0       3       2
 
 4 passed, 2 failed
 ";
@@ -262,5 +286,15 @@ longer  FAILED     61.0       3       2
         let failures = failures(&reports);
         assert!(failures.starts_with("longer FAILED:\n    line 10\n"), "{failures}");
         assert!(failures.ends_with("    line 49\n\n"), "{failures}");
+    }
+
+    #[test]
+    fn skipped_step_is_listed_with_its_needs_and_not_counted_as_passed() {
+        let text = table(&[StepReport::skipped("kazoo", "a JDK".to_owned())]);
+        assert!(text.contains("kazoo  skipped"), "{text}");
+        assert!(
+            text.ends_with("    kazoo needs a JDK\n\n0 passed, 0 failed; steps skipped: 1\n"),
+            "{text}"
+        );
     }
 }

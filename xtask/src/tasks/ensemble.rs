@@ -13,7 +13,7 @@ use clap::Args;
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-use crate::suites::faults::chaos;
+use crate::harness::launch;
 use zebu_testkit::ensemble::{Ensemble, Member, Place, Role, Setup};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::ports;
@@ -58,7 +58,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
     let program = if options.java {
         Product::Java(JavaVersion::Debian38)
     } else {
-        chaos::build(workspace)?;
+        launch::build(workspace)?;
         Product::Zebu
     };
     let folder = workspace.target().join("ensemble");

@@ -54,7 +54,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
         let what = format!("{} seconds of random inputs", options.seconds);
         let progress = Progress::start(number + 2, total, target, &what);
         let heartbeat = Heartbeat::start(target, &progress);
-        let context = Context::new(workspace.clone(), &format!("fuzz-{target}"), progress.clone())?;
+        let context = Context::new(workspace.clone(), &format!("fuzz-{target}"), Some(progress.clone()))?;
         let outcome = run_one(&context, &tool, target, options.seconds);
         drop(heartbeat);
         let line = match outcome {
@@ -158,7 +158,7 @@ impl Tool {
 fn prepare(workspace: &Workspace, total: usize, address_sanitizer: bool) -> Result<Tool> {
     let progress = Progress::start(1, total, "build", "cargo-fuzz and all targets");
     let heartbeat = Heartbeat::start("build", &progress);
-    let context = Context::new(workspace.clone(), "fuzz-build", progress.clone())?;
+    let context = Context::new(workspace.clone(), "fuzz-build", Some(progress.clone()))?;
     let tool = Tool {
         program: installed(&context)?,
         fuzz: workspace.root().join("fuzz"),

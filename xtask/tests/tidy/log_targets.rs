@@ -9,7 +9,10 @@ use crate::{expect_none, modules, tree};
 fn events_of_the_server_name_a_target_below_zebu_server() {
     let mut findings = Vec::new();
     for name in ["zebu-server", "zebu-config", "zebu-link"] {
-        for file in modules::reached_without_tests(&tree::root().join("crates").join(name).join("src/lib.rs")) {
+        for file in modules::reached_from(
+            &tree::root().join("crates").join(name).join("src/lib.rs"),
+            modules::Tests::Out,
+        ) {
             let text = fs::read_to_string(&file).unwrap();
             let is_declared = text.contains("const LOG_TARGET: &str = \"zebu_server::");
             let levels = ["trace!(", "debug!(", "info!(", "warn!(", "error!("];

@@ -3,7 +3,7 @@
 //! - [`crates`]: allowed dependencies between crates, lint settings, and that `ARCHITECTURE.md` lists every crate;
 //! - [`purity`]: the crates meant to be free of I/O do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
-//! - [`imports`]: the server's folders import each other in one order, and their modules have no import cycles;
+//! - [`imports`]: folders import each other in one order, no command imports a command, and no suite a suite;
 //! - [`log_targets`]: the server's log targets do not depend on where a file lies;
 //! - [`manual`]: the table of contents is complete, and links and names of pages lead somewhere;
 //! - [`text`]: text that must not appear in any project file.

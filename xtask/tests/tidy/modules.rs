@@ -34,16 +34,16 @@ fn every_source_file_is_reached_by_a_mod() {
     expect_none(&findings);
 }
 
-/// Returns the source files included in a non-test build of a library.
-pub(crate) fn reached_without_tests(root: &Path) -> BTreeSet<PathBuf> {
+/// Returns the source files that belong to the library or program with this root file.
+pub(crate) fn reached_from(root: &Path, tests: Tests) -> BTreeSet<PathBuf> {
     let mut reached = BTreeSet::new();
-    reach(root, Tests::Out, &mut reached);
+    reach(root, tests, &mut reached);
     reached
 }
 
 /// Whether to include modules that exist only in test builds.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Tests {
+pub(crate) enum Tests {
     In,
     Out,
 }

@@ -46,7 +46,7 @@ fn pure_crates_are_no_std() {
 fn pure_crates_do_not_name_std_outside_of_tests() {
     let mut findings = Vec::new();
     for package in pure_packages() {
-        let reached = modules::reached_without_tests(&library(&package));
+        let reached = modules::reached_from(&library(&package), modules::Tests::Out);
         for file in reached {
             for line in lines_with_std(tree::parse(&file)) {
                 findings.push(format!("{}:{line}: names std", tree::shown(&file)));

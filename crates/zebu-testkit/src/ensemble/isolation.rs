@@ -60,7 +60,7 @@ pub fn with_loopback() -> Command {
 }
 
 /// Returns an `unshare` command with its options set, but without the program to run.
-fn unshare() -> Command {
+pub fn unshare() -> Command {
     let mut command = Command::new("unshare");
     if !rustix::process::geteuid().is_root() {
         command.arg("--map-root-user");

@@ -325,6 +325,11 @@ impl Member {
         self.process.as_mut().map_or(Ok(None), Process::ended)
     }
 
+    /// Returns whether the member's process has ended without having been killed or stopped.
+    pub(super) fn has_ended(&self) -> bool {
+        self.process.as_ref().is_some_and(Process::has_ended)
+    }
+
     /// Kills the member's process with SIGKILL. Does nothing if the member has no process.
     ///
     /// # Errors

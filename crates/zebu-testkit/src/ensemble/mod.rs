@@ -15,10 +15,10 @@ pub mod network;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
-use anyhow::{Error, Result, bail, ensure};
+use anyhow::{Error, Result, anyhow, bail, ensure};
 
 use crate::java::JavaOptions;
 use crate::server::Product;
@@ -81,6 +81,16 @@ pub struct Ensemble {
     members: Vec<Member>,
 }
 
+/// The ends of the members' logs, as the context of an error.
+#[derive(Debug)]
+struct LogTails(Vec<String>);
+
+impl fmt::Display for LogTails {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "the logs of the members end with\n{}\nand", self.0.join("\n--\n"))
+    }
+}
+
 impl Ensemble {
     /// Writes an ensemble's files to `folder`, without starting any servers. Each member gets a subfolder named after
     /// its id.
@@ -116,18 +126,35 @@ impl Ensemble {
         &self.members
     }
 
-    /// Adds the last lines of every member's log to an error.
+    /// Adds the last lines of every member's log to an error that does not have them yet.
     pub fn explain(&self, error: Error) -> Error {
         const LINES: usize = 15;
-        let tails = self
-            .members
-            .iter()
-            .map(|member| format!("{}:\n{}", member.name(), member.log_tail(LINES)));
-        let tails: Vec<String> = tails.collect();
-        error.context(format!(
-            "the logs of the members end with\n{}\nand",
-            tails.join("\n--\n")
-        ))
+        if error.is::<LogTails>() {
+            return error;
+        }
+        let tail = |member: &Member| format!("{}:\n{}", member.name(), member.log_tail(LINES));
+        error.context(LogTails(self.members.iter().map(tail).collect()))
+    }
+
+    /// Repeats `attempt` until it succeeds.
+    ///
+    /// # Errors
+    /// As soon as a member has ended by itself, or when `within` has passed. The error names `what`, the last failure of
+    /// `attempt` and the ends of the logs.
+    pub fn until<T>(&self, what: &str, within: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let deadline = Instant::now() + within;
+        let failure = loop {
+            let outcome = attempt();
+            if let Some(member) = self.members.iter().find(|member| member.has_ended()) {
+                break anyhow!("{} has ended by itself during the wait until {what}", member.name());
+            }
+            match outcome {
+                Ok(value) => return Ok(value),
+                Err(_) if Instant::now() < deadline => thread::sleep(POLL),
+                Err(error) => break error.context(format!("waited {within:?} in vain until {what}")),
+            }
+        };
+        Err(self.explain(failure))
     }
 
     /// Returns each member's server id and client address.
@@ -224,35 +251,18 @@ impl Ensemble {
     ///
     /// # Errors
     /// If a process exits, a healthy member was repaired, or any member is not serving clients when the `within` timeout
-    /// expires. The error includes the tail of a server log.
+    /// expires. The error includes the ends of the logs.
     pub fn wait_until_all_serve(&mut self, within: Duration) -> Result<usize> {
-        let deadline = Instant::now() + within;
-        loop {
+        let leader = self.until("all members serve", within, || {
             let roles = self.roles();
             let mut leaders = (0..roles.len()).filter(|index| roles[*index] == Role::Leader);
-            if let (Some(leader), None, true) = (leaders.next(), leaders.next(), roles.iter().all(Role::serves)) {
-                self.members.iter().try_for_each(Member::check_no_false_alarm)?;
-                return Ok(leader);
+            match (leaders.next(), leaders.next(), roles.iter().all(Role::serves)) {
+                (Some(leader), None, true) => Ok(leader),
+                _ => bail!("the roles are {roles:?}"),
             }
-            for member in &mut self.members {
-                if let Some(status) = member.ended()? {
-                    bail!(
-                        "{} ended before all served ({status}):\n{}",
-                        member.name(),
-                        member.log_tail(40)
-                    );
-                }
-            }
-            if Instant::now() >= deadline {
-                let silent = roles.iter().position(|role| !role.serves()).unwrap_or(0);
-                bail!(
-                    "not all members serve after {within:?} ({roles:?}); {} says:\n{}",
-                    self.members[silent].name(),
-                    self.members[silent].log_tail(40)
-                );
-            }
-            thread::sleep(POLL);
-        }
+        })?;
+        self.members.iter().try_for_each(Member::check_no_false_alarm)?;
+        Ok(leader)
     }
 
     /// Waits until there is a leader, and returns its index.
@@ -289,5 +299,28 @@ impl Ensemble {
                 .collect()
         });
         stopped.into_iter().collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wait_ends_with_a_member_and_shows_the_logs_once() {
+        let folder = tempfile::tempdir().unwrap();
+        let workspace = Workspace::locate().with_zebu_binary("/bin/echo".into());
+        let places = Place::loopback_free(1).unwrap();
+        let mut ensemble =
+            Ensemble::prepare(&workspace, folder.path(), &Setup::default(), &[Product::Zebu], &places).unwrap();
+        let never = |ensemble: &Ensemble, within| {
+            let error = ensemble.until::<()>("it rains", within, || bail!("dry")).unwrap_err();
+            format!("{:#}", ensemble.explain(error.context("outside")))
+        };
+        assert!(never(&ensemble, Duration::ZERO).ends_with("in vain until it rains: dry"));
+        ensemble.start().unwrap();
+        let message = never(&ensemble, Duration::from_secs(600));
+        assert!(message.contains("has ended by itself"), "{message}");
+        assert_eq!(message.matches("\nserve ").count(), 1, "{message}");
     }
 }

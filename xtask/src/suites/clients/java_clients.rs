@@ -15,6 +15,9 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::harness::baseline::{self, Results, read_results};
 use crate::harness::context::{Context, Tally};
+use crate::harness::install::Need;
+use crate::harness::install::downloads::java_client_libraries;
+use crate::harness::launch::Suite;
 use crate::harness::programs;
 use zebu_testkit::ensemble::isolation;
 use zebu_testkit::java::{self, JavaOptions, JavaVersion};
@@ -123,11 +126,6 @@ const LONG: [&str; 22] = [
     "StandaloneDisabledTest.startSingleServerTest",
 ];
 
-/// Returns the folder containing the tests and their dependencies.
-pub fn libraries(workspace: &Workspace) -> PathBuf {
-    workspace.interop_target("java-clients").join("libraries")
-}
-
 /// Runs the tests on zebu as a step of `cargo xtask test`, and compares the results with the recorded baseline.
 ///
 /// # Errors
@@ -141,11 +139,41 @@ pub fn run(context: &Context) -> Result<Tally> {
     })
 }
 
+/// What the suite needs.
+pub const NEEDS: &[Need] = &[
+    Need::Java,
+    Need::MavenZooKeeper,
+    Need::JavaClientTests,
+    Need::Iproute2,
+    Need::Namespaces,
+];
+
+/// Options of `cargo xtask record-java-clients`.
+#[derive(clap::Args)]
+pub struct Record {
+    /// Number of runs; a test is added to the baseline only if it passes in all of them
+    #[arg(long, default_value_t = 3)]
+    rounds: u32,
+}
+
+impl Suite for Record {
+    const NAME: &str = "record-java-clients";
+
+    fn needs(&self) -> Vec<Need> {
+        NEEDS.into()
+    }
+
+    fn uses_build(&self) -> bool {
+        false
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        record(context, self.rounds)
+    }
+}
+
 /// Runs the tests `rounds` times on the Java server and records the tests that passed every time.
-///
-/// # Errors
-/// When the tests cannot be run.
-pub fn record(context: &Context, rounds: u32) -> Result<Tally> {
+fn record(context: &Context, rounds: u32) -> Result<Tally> {
     build(context, MEASURE)?;
     let heading = format!(
         "Tests of the Java client and of Curator that pass on {} as a process, every time.",
@@ -166,8 +194,8 @@ fn build(context: &Context, product: Product) -> Result<()> {
             fs::remove_dir_all(folder).with_context(|| format!("cannot remove {}", folder.display()))?;
         }
     }
-    let mut javac = programs::command(&classes.join("loose"))?;
-    javac.arg("-cp").arg(libraries(workspace).join("*"));
+    let mut javac = programs::javac(&classes.join("loose"))?;
+    javac.arg("-cp").arg(java_client_libraries(workspace).join("*"));
     sources(&workspace.interop_source("java-clients").join("java"), &mut javac)?;
     context.run(&mut javac)?;
     // Create a class archive, so that the suite's many JVMs start faster. This requires all classes to be in jar files.
@@ -337,8 +365,11 @@ fn classes(workspace: &Workspace) -> PathBuf {
 
 /// Returns the class path. Our classes come first, to override the test helpers that would run servers in-process.
 fn class_path(workspace: &Workspace) -> Result<OsString> {
-    std::env::join_paths([classes(workspace).join("outside.jar"), libraries(workspace).join("*")])
-        .context("a folder's path holds a colon")
+    std::env::join_paths([
+        classes(workspace).join("outside.jar"),
+        java_client_libraries(workspace).join("*"),
+    ])
+    .context("a folder's path holds a colon")
 }
 
 fn expected_file(workspace: &Workspace) -> PathBuf {

@@ -18,7 +18,10 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::harness::baseline::{self, Results, read_results};
 use crate::harness::context::{Context, Tally};
+use crate::harness::install::Need;
+use crate::harness::install::downloads::python;
 use crate::harness::kdc::Kdc;
+use crate::harness::launch::Suite;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::ports;
 use zebu_testkit::process::Process;
@@ -56,7 +59,7 @@ const LONGEST_FIRST: [&str; 7] = [
 
 /// How many servers the suite runs against.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setup {
+enum Setup {
     /// One server.
     Alone,
     /// A three-server ensemble.
@@ -98,30 +101,6 @@ impl Setup {
     }
 }
 
-/// Returns whether the Python environment exists and is complete.
-pub fn is_installed(workspace: &Workspace) -> bool {
-    let Ok(wanted) = fs::read(requirements(workspace)) else {
-        return false;
-    };
-    fs::read(installed_mark(workspace)).is_ok_and(|installed| installed == wanted)
-}
-
-/// Creates a Python environment with kazoo and its test dependencies, at the versions pinned in
-/// `interop/kazoo/requirements.txt`.
-///
-/// # Errors
-/// When Python cannot create the environment, or pip cannot download a package.
-pub fn install(context: &Context) -> Result<()> {
-    let workspace = context.workspace();
-    let venv = venv(workspace);
-    context.announce(&format!("kazoo and its libraries, into {}", venv.display()));
-    context.run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
-    let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--requirement"];
-    context.run(Command::new(python(workspace)).args(pip).arg(requirements(workspace)))?;
-    fs::copy(requirements(workspace), installed_mark(workspace)).context("cannot mark the environment as whole")?;
-    Ok(())
-}
-
 /// Runs the suite on zebu as a step of `cargo xtask test`, and compares the results with the recorded baseline.
 ///
 /// # Errors
@@ -154,11 +133,42 @@ fn ensure_it_serves(context: &Context) -> Result<()> {
     Ok(())
 }
 
+/// What the suite needs.
+pub const NEEDS: &[Need] = &[Need::DebianZooKeeper, Need::Java, Need::Kazoo, Need::Kdc];
+
+/// Options of `cargo xtask record-kazoo`.
+#[derive(clap::Args)]
+pub struct Record {
+    /// Number of runs; a test is added to the baseline only if it passes in all of them
+    #[arg(long, default_value_t = 3)]
+    rounds: u32,
+    /// Use an ensemble of three servers
+    #[arg(long)]
+    ensemble: bool,
+}
+
+impl Suite for Record {
+    const NAME: &str = "record-kazoo";
+
+    fn needs(&self) -> Vec<Need> {
+        NEEDS.into()
+    }
+
+    fn uses_build(&self) -> bool {
+        false
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        record(
+            context,
+            if self.ensemble { Setup::Ensemble } else { Setup::Alone },
+            self.rounds,
+        )
+    }
+}
+
 /// Runs the suite `rounds` times on the Java server and records the tests that passed every time.
-///
-/// # Errors
-/// When the suite cannot be run.
-pub fn record(context: &Context, setup: Setup, rounds: u32) -> Result<Tally> {
+fn record(context: &Context, setup: Setup, rounds: u32) -> Result<Tally> {
     let file = expected_file(context.workspace(), setup);
     let heading = format!(
         "Tests of kazoo's suite that pass on {} in this set-up, every time.",
@@ -432,22 +442,6 @@ fn tests_folder(python: &Path) -> Result<PathBuf> {
         bail!("Python finds no kazoo: {}", String::from_utf8_lossy(&output.stderr));
     }
     Ok(Path::new(&folder).join("tests"))
-}
-
-fn venv(workspace: &Workspace) -> PathBuf {
-    workspace.interop_target("venv")
-}
-
-pub(crate) fn python(workspace: &Workspace) -> PathBuf {
-    venv(workspace).join("bin/python")
-}
-
-fn requirements(workspace: &Workspace) -> PathBuf {
-    workspace.interop_source("kazoo").join("requirements.txt")
-}
-
-fn installed_mark(workspace: &Workspace) -> PathBuf {
-    venv(workspace).join("requirements.txt")
 }
 
 #[cfg(test)]

@@ -3,8 +3,6 @@
 //! `interop/console/check.py` drives the console as a user would. It also runs the accessibility checker `axe-core`,
 //! which finds problems that affect keyboard and screen reader users.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
@@ -12,14 +10,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 
 use crate::harness::context::{Context, Tally};
+use crate::harness::install::downloads::checker;
 use zebu_testkit::client::{Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::ports;
 use zebu_testkit::server::Product;
-use zebu_testkit::workspace::Workspace;
 
-/// The accessibility checker's npm package. The version is pinned because newer releases may report more problems.
-const CHECKER: &str = "axe-core@4.14.1";
 /// Number of children of the node `/many`.
 const CHILDREN: usize = 10_000;
 /// HTML markup used as both a node's name and its data. The console must display it as plain text.
@@ -105,32 +101,4 @@ fn create_nodes(member: &zebu_testkit::ensemble::Member) -> Result<Session> {
         ensure!(reply.err == 0, "creating a node failed with error {}", reply.err);
     }
     Ok(session)
-}
-
-/// Returns whether the accessibility checker is installed.
-pub(crate) fn is_installed(workspace: &Workspace) -> bool {
-    checker(workspace).exists()
-}
-
-/// Downloads the accessibility checker. It is a single file without dependencies.
-///
-/// # Errors
-/// When npm cannot download the package.
-pub(crate) fn install(context: &Context) -> Result<()> {
-    let folder = context.workspace().interop_target("console");
-    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-    context.announce(&format!("{CHECKER} from npm, into {}", folder.display()));
-    let packed = context.run(
-        Command::new("npm")
-            .args(["pack", "--silent", CHECKER])
-            .current_dir(&folder),
-    )?;
-    let archive = packed.lines().last().context("npm has packed nothing")?;
-    let unpack = ["--strip-components=1", "-xzf", archive, "package/axe.min.js"];
-    context.run(Command::new("tar").args(unpack).current_dir(&folder))?;
-    Ok(())
-}
-
-fn checker(workspace: &Workspace) -> PathBuf {
-    workspace.interop_target("console").join(Path::new("axe.min.js"))
 }

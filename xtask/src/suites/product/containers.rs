@@ -1,18 +1,15 @@
 //! Tests the images and the chart. The tests themselves are in `interop/containers`.
 
-use std::collections::BTreeSet;
 use std::path::{self, PathBuf};
 use std::{env, fs, process};
 
 use anyhow::{Result, ensure};
 use zebu_testkit::java::JavaVersion;
-use zebu_testkit::workspace::Workspace;
 
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::{self, Need};
-use crate::runner;
-use crate::suites::faults::chaos;
-use crate::tasks::dist::images::{IMAGE_PROGRAMS, helm, image};
+use crate::harness::launch::Suite;
+use crate::tasks::dist::images::{IMAGE_PROGRAMS, image};
 use crate::tasks::dist::{self, VERSION};
 
 const PYTHON: &[&str] = &["kazoo==2.11.0", "pytest==9.2.0", "pyyaml==6.0.5", "ruff==0.17.8"];
@@ -34,12 +31,8 @@ const RUNTIMES: &[(&str, &str)] = &[
     ("/usr/lib/podman/netavark", "netavark"),
 ];
 
-/// Tests the images and the chart.
-#[derive(clap::Subcommand)]
-pub enum Command {
-    /// Run the images in containers and the chart on real pods, in namespaces of their own (needs root)
-    Containers(Options),
-}
+/// What [`step`] needs.
+pub const NEEDS: &[Need] = &[Need::PythonLinters, Need::Shellcheck, Need::Helm];
 
 /// Options of `cargo xtask containers`.
 #[derive(clap::Args)]
@@ -47,26 +40,20 @@ pub struct Options {
     /// Run only these tests, such as test_images or test_pods (pytest's -k)
     #[arg(default_value = "")]
     only: String,
-    /// Put this program into the images instead of the release build
-    #[arg(long, value_name = "FILE")]
-    zebu: Option<PathBuf>,
     /// Upgrade from this copy of Bitnami's chart instead of a small chart with the same names
     #[arg(long, value_name = "FOLDER")]
     bitnami: Option<PathBuf>,
 }
 
-impl Command {
-    /// Runs the command.
-    pub fn run(self, workspace: &Workspace) -> Result<bool> {
-        let Self::Containers(options) = self;
-        let workspace = match &options.zebu {
-            Some(zebu) => workspace.with_zebu_binary(path::absolute(zebu)?),
-            None => chaos::build(workspace).map(|()| workspace.clone())?,
-        };
-        let what = "the images in containers, the chart on pods";
-        Ok(runner::run_alone(&workspace, "containers", what, |context| {
-            Ok(step(context)?.plus(long(context, &options)?))
-        }))
+impl Suite for Options {
+    const NAME: &str = "containers";
+
+    fn needs(&self) -> Vec<Need> {
+        [NEEDS, &[Need::Java, Need::MavenZooKeeper]].concat()
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        Ok(step(context)?.plus(long(context, self)?))
     }
 }
 
@@ -75,7 +62,6 @@ impl Command {
 /// # Errors
 /// When a program cannot be installed, or a linter objects.
 pub fn step(context: &Context) -> Result<Tally> {
-    install::debian(context, &[("shellcheck", "shellcheck")])?;
     let python = install::pypi(context, PYTHON)?;
     let scripts = "dist/image interop/containers -name *.sh -exec shellcheck {} +";
     context.run(process::Command::new("find").args(scripts.split(' ')))?;
@@ -92,7 +78,6 @@ pub fn step(context: &Context) -> Result<Tally> {
 fn long(context: &Context, options: &Options) -> Result<Tally> {
     let workspace = context.workspace();
     install::debian(context, &[IMAGE_PROGRAMS, RUNTIMES].concat())?;
-    install::install(context, &BTreeSet::from([Need::Java, Need::MavenZooKeeper]))?;
     let mut folders = vec![install::pypi(context, PYTHON)?, install::conda(context, CLUSTER)?];
     folders.extend(env::split_paths(&env::var_os("PATH").unwrap_or_default()));
     let (scratch, logs) = (tempfile::tempdir()?, workspace.logs().join("containers"));
@@ -124,7 +109,7 @@ fn pytest(context: &Context, command: &mut process::Command) -> Result<Tally> {
             "--show-capture=stdout",
         ])
         .env("PYTHONDONTWRITEBYTECODE", "1")
-        .env("HELM", helm(context)?)
+        .env("HELM", install::HELM.install(context)?)
         .env("VERSION", VERSION)
         .env("ZEBU", context.workspace().zebu_binary());
     let (success, output) = context.run_for_result(command)?;

@@ -45,10 +45,6 @@ pub(crate) fn chart(context: &Context, out: &Path) -> Result<Vec<PathBuf>> {
         VERSION,
         "--destination",
     ];
-    context.run(Command::new(helm(context)?).args(package).arg(out))?;
+    context.run(Command::new(install::HELM.install(context)?).args(package).arg(out))?;
     Ok(vec![out.join(format!("zebu-{VERSION}.tgz"))])
-}
-
-pub(crate) fn helm(context: &Context) -> Result<PathBuf> {
-    install::program(context, "helm", "kubernetes-helm=4.2.0")
 }

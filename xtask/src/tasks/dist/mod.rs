@@ -17,52 +17,20 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
-use zebu_testkit::workspace::Workspace;
 
 use crate::harness::context::{Context, Tally};
 use crate::harness::install;
-use crate::runner;
-use crate::suites::product::dist as suite;
 
 pub use archive::stage;
 pub use release::{Arch, Binary, VERSION};
 
-/// The commands for artifacts.
-#[derive(clap::Subcommand)]
-pub enum Command {
-    /// Build archives, images, the Helm chart, packages and wheels into target/dist
-    Dist {
-        /// What to build (default: everything)
-        kinds: Vec<Kind>,
-        /// The programs to wrap
-        #[command(flatten)]
-        programs: Programs,
-    },
-    /// Install archives, packages, wheels and crates as users do, and let them serve a client
-    DistTest {
-        /// What to test (default: everything)
-        parts: Vec<suite::Part>,
-        /// The programs to wrap
-        #[command(flatten)]
-        programs: Programs,
-    },
-}
-
-impl Command {
-    /// Runs the command, and returns whether it succeeded.
-    pub fn run(self, workspace: &Workspace) -> Result<bool> {
-        Ok(match self {
-            Self::Dist { kinds, programs } => runner::run_alone(workspace, "dist", "what users install", |context| {
-                dist(context, or_all(&kinds), &programs)
-            }),
-            Self::DistTest { parts, programs } => runner::run_alone(
-                workspace,
-                "dist-test",
-                "the artifacts work where users install them",
-                |context| suite::run(context, or_all(&parts), &programs),
-            ),
-        })
-    }
+/// Options of `cargo xtask dist`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// What to build (default: everything)
+    kinds: Vec<Kind>,
+    #[command(flatten)]
+    programs: Programs,
 }
 
 /// A kind of artifact.
@@ -150,7 +118,12 @@ impl Programs {
     }
 }
 
-fn dist(context: &Context, kinds: &[Kind], programs: &Programs) -> Result<Tally> {
+/// Runs `cargo xtask dist`.
+///
+/// # Errors
+/// When a tool is missing or fails.
+pub fn run(context: &Context, options: &Options) -> Result<Tally> {
+    let (kinds, programs) = (or_all(&options.kinds), &options.programs);
     install::require(&tools(kinds))?;
     let trees = files::scratch(context)?;
     let binaries = match kinds {

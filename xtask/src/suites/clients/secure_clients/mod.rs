@@ -22,7 +22,6 @@ use zebu_testkit::client::{Op, Session};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::ports;
 use zebu_testkit::server::{Product, Server, ServerConfig};
-use zebu_testkit::workspace::Workspace;
 
 const PRODUCTS: [Product; 2] = [Product::Java(JavaVersion::Maven39), Product::Zebu];
 /// How long a client with valid credentials waits for its session, in seconds. On a loaded machine, JVMs take several
@@ -34,19 +33,6 @@ const REFUSED_SECONDS: &str = "4";
 const PASSWORD: &str = "secret";
 /// Protocol error code for an operation that the ACL does not allow.
 const NO_AUTH: i32 = -102;
-
-/// Returns whether everything that [`install`] provides is installed.
-pub fn is_installed(workspace: &Workspace) -> bool {
-    programs::c_library(workspace).exists()
-}
-
-/// Installs the C client's source code.
-///
-/// # Errors
-/// When Debian's source package cannot be downloaded.
-pub fn install(context: &Context) -> Result<()> {
-    programs::install_c_library(context)
-}
 
 /// TLS or SASL credentials to test. Every client program that supports the authentication method tries them.
 struct Round {

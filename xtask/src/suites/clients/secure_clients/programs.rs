@@ -2,16 +2,15 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, Result};
 
 use crate::harness::context::Context;
+use crate::harness::install::downloads::{c_library, python};
 use crate::harness::programs;
-use crate::suites::clients::kazoo;
 use zebu_testkit::java::JavaVersion;
-use zebu_testkit::workspace::Workspace;
 
 /// A client program that is ready to run.
 #[derive(Debug)]
@@ -30,7 +29,7 @@ pub(super) fn build_all(context: &Context) -> Result<Vec<Program>> {
     let source = workspace.interop_source("secure-clients");
     let built = workspace.interop_target("secure-clients");
     fs::create_dir_all(&built).with_context(|| format!("cannot make {}", built.display()))?;
-    let kazoo = vec![kazoo::python(workspace).into(), source.join("python/secure.py").into()];
+    let kazoo = vec![python(workspace).into(), source.join("python/secure.py").into()];
     Ok(vec![
         java(context, &source, "java39", JavaVersion::Maven39)?,
         java(context, &source, "java38", JavaVersion::Maven38)?,
@@ -116,62 +115,4 @@ fn c(context: &Context, source: &Path, built: &Path) -> Result<Program> {
         start: vec![program.into()],
         has_sasl: false,
     })
-}
-
-/// Returns the folder where [`install_c_library`] puts the C client's source.
-pub(super) fn c_library(workspace: &Workspace) -> PathBuf {
-    workspace.interop_target("c-client").join("source")
-}
-
-/// Returns a `deb-src` line that lets apt find source packages for the installed Debian release.
-fn source_list(context: &Context) -> Result<String> {
-    let package = context.run(Command::new("apt-get").args(["download", "--print-uris", "zookeeper"]))?;
-    let server = package
-        .trim_start_matches('\'')
-        .split_once("/pool/")
-        .context("apt-get does not know zookeeper")?
-        .0;
-    let release = fs::read_to_string("/etc/os-release").context("cannot read the name of the Debian release")?;
-    let release = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
-    let release = release.context("the Debian release has no name")?;
-    let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
-    Ok(format!("deb-src [signed-by={keys}] {server} {release} main\n"))
-}
-
-/// Downloads Debian's ZooKeeper source package. Leaves the system's own package lists unchanged.
-pub(super) fn install_c_library(context: &Context) -> Result<()> {
-    let workspace = context.workspace();
-    let folder = workspace.interop_target("c-client");
-    let lists = folder.join("lists");
-    fs::create_dir_all(lists.join("partial")).with_context(|| format!("cannot make {}", lists.display()))?;
-    let sources = folder.join("sources");
-    fs::create_dir_all(&sources).with_context(|| format!("cannot make {}", sources.display()))?;
-    fs::write(sources.join("source.list"), source_list(context)?).context("cannot write a list for apt-get")?;
-
-    let apt_get = |action: &[&str]| {
-        let mut command = Command::new("apt-get");
-        command.args(["--quiet", "-o", "Dir::Etc::sourcelist=/dev/null"]);
-        for (option, value) in [
-            ("Dir::Etc::sourceparts", &sources),
-            ("Dir::State::lists", &lists),
-            ("Dir::Cache", &folder),
-        ] {
-            command.arg("-o").arg(format!("{option}={}", value.display()));
-        }
-        command.args(action).current_dir(&folder);
-        context.run(&mut command)
-    };
-    apt_get(&["update"])?;
-    apt_get(&["source", "--download-only", "zookeeper"])?;
-    let unpacked = folder.join("part");
-    if unpacked.exists() {
-        fs::remove_dir_all(&unpacked).with_context(|| format!("cannot remove {}", unpacked.display()))?;
-    }
-    let description = fs::read_dir(&folder)?.filter_map(Result::ok).map(|entry| entry.path());
-    let description = description
-        .filter(|path| path.extension().is_some_and(|extension| extension == "dsc"))
-        .max();
-    let description = description.context("apt-get has brought no description of the source package")?;
-    context.run(Command::new("dpkg-source").arg("-x").arg(description).arg(&unpacked))?;
-    fs::rename(&unpacked, c_library(workspace)).context("cannot rename the source of the C client")
 }

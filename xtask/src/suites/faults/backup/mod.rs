@@ -5,70 +5,54 @@ mod speed;
 mod store;
 mod writer;
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
-
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::ValueEnum as _;
-use zebu_testkit::workspace::Workspace;
 
 use self::run::{Kind, Plan};
 use crate::harness::context::{Context, Tally};
-use crate::harness::install::{self, Need};
-use crate::harness::report::Progress;
+use crate::harness::install::Need;
+use crate::harness::launch::Suite;
 
-/// Tests of backups under faults.
-#[derive(clap::Subcommand)]
-pub enum Command {
-    /// Kill members, the store and a backup under load, and compare restores with what the clients were told
-    Backup {
-        /// Run this program instead of building zebu
-        #[arg(long, value_name = "FILE")]
-        zebu: Option<PathBuf>,
-        /// Run only this setup
-        #[arg(long)]
-        only: Option<Kind>,
-        /// Size of the run
-        #[command(flatten)]
-        plan: Plan,
-    },
-    /// Compare the time of a backup with the time in which a server starts
-    BackupSpeed {
-        /// Run this program instead of building zebu
-        #[arg(long, value_name = "FILE")]
-        zebu: Option<PathBuf>,
-        /// Nodes of 100 bytes
-        #[arg(long, default_value_t = 1_000_000)]
-        nodes: usize,
-    },
+/// What [`step`] needs.
+pub const NEEDS: &[Need] = &[Need::Java, Need::MavenZooKeeper, Need::Minio];
+
+/// Options of `cargo xtask backup`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// Run only this setup
+    #[arg(long)]
+    only: Option<Kind>,
+    #[command(flatten)]
+    plan: Plan,
 }
 
-impl Command {
-    /// Runs the command.
-    pub fn run(self, workspace: &Workspace) -> Result<bool> {
-        let (Self::Backup { zebu, .. } | Self::BackupSpeed { zebu, .. }) = &self;
-        let workspace = match zebu {
-            Some(zebu) => workspace.with_zebu_binary(std::path::absolute(zebu)?),
-            None => crate::suites::faults::chaos::build(workspace).map(|_| workspace.clone())?,
-        };
-        let progress = Progress::start(1, 1, "backup", "backups of running servers");
-        let context = Context::new(workspace, "backup", progress.clone())?;
-        let outcome = match self {
-            Self::Backup { only, plan, .. } => {
-                install::install(
-                    &context,
-                    &BTreeSet::from([Need::Java, Need::Maven, Need::MavenZooKeeper]),
-                )?;
-                let mut kinds = Kind::value_variants()
-                    .iter()
-                    .filter(|kind| only.is_none_or(|only| only == **kind));
-                kinds.try_for_each(|kind| run::play(&context, *kind, plan))
-            }
-            Self::BackupSpeed { nodes, .. } => speed::measure(&context, nodes),
-        };
-        outcome.with_context(|| format!("see {}", context.log_path().display()))?;
-        progress.finish("passed");
-        Ok(true)
+impl Suite for Options {
+    const NAME: &str = "backup";
+
+    fn needs(&self) -> Vec<Need> {
+        NEEDS.into()
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let kinds = self.only.map_or(Kind::value_variants().into(), |only| vec![only]);
+        let play = |kind| run::play(context, kind, self.plan).map(|()| Tally::ONE_PASSED);
+        kinds.into_iter().map(play).sum()
+    }
+}
+
+/// Options of `cargo xtask backup-speed`.
+#[derive(clap::Args)]
+pub struct Speed {
+    /// Nodes of 100 bytes
+    #[arg(long, default_value_t = 1_000_000)]
+    nodes: usize,
+}
+
+impl Suite for Speed {
+    const NAME: &str = "backup-speed";
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        speed::measure(context, self.nodes).map(|()| Tally::ONE_PASSED)
     }
 }
 

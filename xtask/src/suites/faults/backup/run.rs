@@ -27,7 +27,7 @@ const JAVA: Product = Product::Java(JavaVersion::Maven39);
 
 /// The servers and the target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum Kind {
+pub(super) enum Kind {
     /// Three zebu servers and MinIO
     ZebuS3,
     /// Three Java servers and a folder
@@ -36,7 +36,7 @@ pub enum Kind {
 
 /// The size of a run.
 #[derive(Clone, Copy, clap::Args)]
-pub struct Plan {
+pub(super) struct Plan {
     /// Writes a second
     #[arg(long, default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..))]
     pub(super) rate: u32,

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
-use zebu_testkit::ports;
-use zebu_testkit::process::{Process, four_letter_word};
+use zebu_testkit::process::Process;
+use zebu_testkit::{http, ports};
 
 use super::run::PATIENCE;
 use crate::harness::context::Context;
@@ -35,7 +35,7 @@ impl Store {
     pub(super) fn minio(context: &Context, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir.join("minio/bucket"))?;
         Ok(Self::Minio {
-            program: install::program(context, "minio", "minio-server=2025.01.20")?,
+            program: install::MINIO.install(context)?,
             dir: dir.to_owned(),
             address: ports::loopback(ports::free_port()?),
             process: None,
@@ -62,13 +62,7 @@ impl Store {
                     ("MINIO_ROOT_USER", KEY),
                     ("MINIO_ROOT_PASSWORD", SECRET),
                 ]);
-                let is_ready = || {
-                    four_letter_word(
-                        *address,
-                        "GET /minio/health/cluster HTTP/1.0\r\nHost: localhost\r\n\r\n",
-                    )
-                    .is_ok_and(|answer| answer.contains(" 200 "))
-                };
+                let is_ready = || http::page(*address, "/minio/health/cluster").is_ok();
                 process
                     .insert(Process::spawn("minio", &mut command, &dir.join("minio.log"))?)
                     .wait_until(PATIENCE, is_ready)

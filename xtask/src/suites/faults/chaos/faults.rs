@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::ValueEnum;
 
 use super::Options;
+use crate::harness::programs::move_leader;
 use zebu_testkit::ensemble::Ensemble;
 use zebu_testkit::ensemble::disk::Disk;
 use zebu_testkit::ensemble::network::{Cut, Network};
@@ -29,7 +28,7 @@ const ROUNDS_BEFORE_REST: u64 = 4;
 
 /// A fault in an ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Fault {
+pub(super) enum Fault {
     /// Kill one server
     Kill,
     /// Kill one server and restart it immediately
@@ -88,15 +87,6 @@ const CHOICE: [Fault; 23] = [
     Fault::MoveLeader,
     Fault::Damage,
 ];
-
-/// Returns the command `zebu move-leader`, with the login of the suites' superuser.
-pub(crate) fn move_leader(zebu: &Path, server: SocketAddr) -> Command {
-    let mut command = Command::new(zebu);
-    command
-        .args(["move-leader", "-s", &server.to_string()])
-        .env("ZEBU_AUTH", "super:secret");
-    command
-}
 
 /// Injects faults into the servers, network and disks of one chaos test.
 #[derive(Debug)]

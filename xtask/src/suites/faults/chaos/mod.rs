@@ -7,25 +7,22 @@
 //!
 //! The whole run is isolated in its own namespaces ([`zebu_testkit::ensemble::isolation`]).
 
-pub mod faults;
-pub(crate) mod run;
+mod faults;
+mod run;
 
-use std::env;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::Result;
 use clap::Args;
 
 use crate::harness::context::{Context, Tally};
+use crate::harness::install::Need;
+use crate::harness::launch::{self, Suite};
+use crate::harness::programs;
 use faults::Fault;
-use zebu_testkit::ensemble::isolation;
-use zebu_testkit::java::JavaVersion;
 use zebu_testkit::plant::Plant;
 use zebu_testkit::random::Random;
-use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
 /// Options of `cargo xtask chaos`.
@@ -60,9 +57,6 @@ pub struct Options {
     /// Insert a violation into the recorded history before the check; the run passes if the check finds it
     #[arg(long)]
     plant: Option<Plant>,
-    /// Run this program instead of building zebu
-    #[arg(long, value_name = "FILE")]
-    zebu: Option<PathBuf>,
     /// Keep histories and logs even if the run passes
     #[arg(long)]
     keep: bool,
@@ -71,32 +65,30 @@ pub struct Options {
     judge: Option<PathBuf>,
 }
 
-/// Runs `cargo xtask chaos`. Returns `true` if all checks pass.
-///
-/// # Errors
-/// When the test harness itself fails.
-pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
-    if let Some(folder) = &options.judge {
-        return run::judge_folder(folder, options.plant);
+impl Suite for Options {
+    const NAME: &str = "chaos";
+
+    fn needs(&self) -> Vec<Need> {
+        programs::needs(&self.program)
     }
-    let programs = programs(&options.program, usize::from(options.servers))?;
-    let seed = options.seed.unwrap_or_else(new_seed);
-    if isolation::is_inside() {
-        let zebu = std::path::absolute(options.zebu.clone().unwrap_or_else(|| workspace.zebu_binary()))?;
-        return run::run(&workspace.with_zebu_binary(zebu), options, &programs, seed);
+
+    fn uses_build(&self) -> bool {
+        self.is_isolated() && (self.program.contains("zebu") || self.program == "mixed")
     }
-    if programs.contains(&Product::Zebu) && options.zebu.is_none() {
-        build(workspace)?;
+
+    fn is_isolated(&self) -> bool {
+        self.judge.is_none()
     }
-    println!("chaos: {} servers of {}, seed {seed}", options.servers, options.program);
-    let mut arguments: Vec<OsString> = env::args_os().skip(1).collect();
-    if options.seed.is_none() {
-        arguments.extend(["--seed".into(), seed.to_string().into()]);
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        if let Some(folder) = &self.judge {
+            return run::judge_folder(folder, self.plant).map(Tally::of);
+        }
+        let programs = programs::servers(&self.program, usize::from(self.servers))?;
+        let seed = self.seed.unwrap_or_else(new_seed);
+        println!("{} servers of {}, seed {seed}", self.servers, self.program);
+        run::run(context.workspace(), self, &programs, seed).map(Tally::of)
     }
-    let status = isolation::command(arguments)?
-        .status()
-        .context("cannot start unshare: it comes with util-linux")?;
-    Ok(status.success())
 }
 
 /// Runs the chaos tests as a step of `cargo xtask test`: two runs with fixed seeds and one with a new seed, three
@@ -105,73 +97,12 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
 /// # Errors
 /// When the test harness itself fails.
 pub fn step(context: &Context) -> Result<Tally> {
-    const RUNS: [(u8, Option<u64>); 3] = [(3, Some(1)), (5, Some(2)), (3, None)];
-    let mut tally = Tally::default();
-    for (servers, seed) in RUNS {
-        let seed = seed.unwrap_or_else(new_seed);
-        context.announce(&format!("{servers} servers, seed {seed}"));
-        let servers = servers.to_string();
-        let seed = seed.to_string();
-        let arguments = [
-            "chaos",
-            "--haste",
-            "3",
-            "--servers",
-            &servers,
-            "--seconds",
-            "60",
-            "--seed",
-            &seed,
-            "--program",
-            "zebu",
-        ];
-        let (passed, output) = context.run_for_result(&mut isolation::command(arguments)?)?;
-        context.announce(&output);
-        // A run also fails if the checker misses a violation that was inserted on purpose.
-        tally = tally.plus(Tally {
-            passed: u64::from(passed),
-            failed: u64::from(!passed),
-        });
-    }
-    Ok(tally)
-}
-
-/// Builds the release version of zebu.
-pub(crate) fn build(workspace: &Workspace) -> Result<()> {
-    let status = Command::new(env!("CARGO"))
-        .args(["build", "--release", "--locked", "--package", "zebu-cli"])
-        .current_dir(workspace.root())
-        .status()
-        .context("cannot start cargo")?;
-    ensure!(status.success(), "the build of zebu fails");
-    Ok(())
-}
-
-/// Returns the program of each server.
-pub(crate) fn programs(text: &str, servers: usize) -> Result<Vec<Product>> {
-    let named = [
-        Product::Zebu,
-        Product::Java(JavaVersion::Maven39),
-        Product::Java(JavaVersion::Maven38),
-        Product::Java(JavaVersion::Debian38),
-        Product::Java(JavaVersion::Maven396),
+    let lines = [
+        "chaos --haste 3 --servers 3 --seed 1",
+        "chaos --haste 3 --servers 5 --seed 2",
+        "chaos --haste 3 --servers 3",
     ];
-    if text == "mixed" {
-        // Leave out Java 3.8.0, which loses acknowledged writes if the leader exits while another server joins
-        // (ZOOKEEPER-4643, 4646).
-        return Ok(named[..3].iter().copied().cycle().take(servers).collect());
-    }
-    let mut listed = Vec::new();
-    for name in text.split(',') {
-        match named.into_iter().find(|product| product.name() == name) {
-            Some(product) => listed.push(product),
-            None => {
-                let names = named.map(Product::name).join(", ");
-                bail!("{name} is no program; there are {names} and mixed")
-            }
-        }
-    }
-    Ok(listed.into_iter().cycle().take(servers).collect())
+    launch::isolated(context, lines.map(str::split_whitespace))
 }
 
 /// Returns a clock-based seed that is short enough to type.
@@ -187,18 +118,4 @@ fn folder(workspace: &Workspace, program: &str, servers: usize, seed: u64) -> Pa
     Path::new(workspace.target())
         .join("chaos")
         .join(format!("{program}-{servers}-{seed}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn servers_take_the_listed_programs_in_turn() {
-        let java = Product::Java(JavaVersion::Debian38);
-        let listed = programs("zebu,java-3.8.0", 3).unwrap();
-        assert_eq!(listed, [Product::Zebu, java, Product::Zebu]);
-        assert_eq!(programs("mixed", 5).unwrap().len(), 5);
-        assert!(programs("etcd", 3).is_err());
-    }
 }

@@ -4,18 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::process;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
-use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
-use signal_hook::iterator::Signals;
 
 use super::faults::Faults;
 use super::{Options, folder};
 use crate::harness::dump::copy_folder;
-use crate::suites::java::admin::SUPER_DIGEST;
 use zebu_testkit::check::{self, Property, Report, Violation};
 use zebu_testkit::ensemble::disk::Disk;
 use zebu_testkit::ensemble::network::Network;
@@ -27,6 +23,7 @@ use zebu_testkit::load::{Load, PROPERTIES};
 use zebu_testkit::plant::Plant;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 use zebu_testkit::tree;
 use zebu_testkit::workspace::Workspace;
 
@@ -46,7 +43,6 @@ const SHOWN_CHARS: usize = 500;
 /// Performs one chaos run. The calling process must already be isolated in its own namespaces. Returns `true` if all
 /// checks pass.
 pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product], seed: u64) -> Result<bool> {
-    end_at_signals()?;
     let folder = folder(workspace, &options.program, programs.len(), seed);
     if folder.exists() {
         fs::remove_dir_all(&folder).with_context(|| format!("cannot remove {}", folder.display()))?;
@@ -103,19 +99,6 @@ struct Findings {
     all_zebu: bool,
 }
 
-/// Installs signal handlers that exit this process. As PID 1 of its namespace, the process would otherwise ignore these
-/// signals. When it exits, the kernel kills all other processes in the namespace.
-pub(crate) fn end_at_signals() -> Result<()> {
-    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).context("cannot listen to signals")?;
-    thread::spawn(move || {
-        if signals.forever().next().is_some() {
-            eprintln!("ended by a signal");
-            process::exit(130);
-        }
-    });
-    Ok(())
-}
-
 fn setup() -> Setup {
     Setup {
         // Use a quarter of the usual tick length, so that a chaos run sees many elections and session expirations.
@@ -126,7 +109,7 @@ fn setup() -> Setup {
             "snapCount=2000",
             "preAllocSize=64",
             "globalOutstandingLimit=1000",
-            &format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"),
+            superuser::SETTING,
         ]
         .map(str::to_owned)
         .into(),

@@ -15,15 +15,14 @@ pub mod damage;
 pub mod faults;
 mod life;
 
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
-use std::thread;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::Args;
 
 use crate::harness::context::{Context, Tally};
+use crate::harness::launch::Suite;
+use crate::harness::parallel::side_by_side;
 use life::{End, Figures, Life, Setup};
 use zebu_testkit::random::Random;
 
@@ -121,39 +120,35 @@ pub fn run(context: &Context) -> Result<Tally> {
     run_with(context, &options)
 }
 
-/// Like [`run`], but with the given options.
-///
-/// # Errors
-/// When the number of rounds is too large. All other errors count as failed checks.
-pub fn run_with(context: &Context, options: &Options) -> Result<Tally> {
+impl Suite for Options {
+    const NAME: &str = "crash";
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        run_with(context, self)
+    }
+}
+
+fn run_with(context: &Context, options: &Options) -> Result<Tally> {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let seed = options
         .seed
         .unwrap_or(clock.as_secs() ^ u64::from(clock.subsec_nanos()));
     context.say(&format!("seed {seed}"));
     let mut tally = planted_faults(context, seed);
-    let lives = usize::try_from(options.rounds.div_ceil(ROUNDS_PER_LIFE)).context("too many rounds")?;
-    let next = AtomicUsize::new(0);
-    let sums = Mutex::new((Tally::default(), Figures::default()));
-    thread::scope(|scope| {
-        for _ in 0..options.lanes.max(1) {
-            scope.spawn(|| {
-                loop {
-                    let number = next.fetch_add(1, Ordering::Relaxed);
-                    if number >= lives {
-                        return;
-                    }
-                    let before = number as u64 * ROUNDS_PER_LIFE;
-                    let rounds = ROUNDS_PER_LIFE.min(options.rounds - before);
-                    let (tally, figures) = one_life(context, number, rounds, seed, options);
-                    let mut sums = sums.lock().unwrap_or_else(PoisonError::into_inner);
-                    *sums = (sums.0.plus(tally), sums.1.plus(figures));
-                }
-            });
-        }
+    let firsts: Vec<u64> = (0..options.rounds).step_by(ROUNDS_PER_LIFE.try_into()?).collect();
+    let lives = side_by_side(options.lanes.max(1), &firsts, |number, first| {
+        one_life(
+            context,
+            number,
+            ROUNDS_PER_LIFE.min(options.rounds - first),
+            seed,
+            options,
+        )
     });
-    let (counted, figures) = sums.into_inner().unwrap_or_else(PoisonError::into_inner);
-    tally = tally.plus(counted);
+    let mut figures = Figures::default();
+    for life in lives {
+        (tally, figures) = (tally.plus(life.0), figures.plus(life.1));
+    }
     context.announce(&format!(
         "{} servers ended under load: {} writes acknowledged, {} requests unanswered of which {} had been carried out; \
          {} snapshots and {} log files at the ends",
@@ -175,7 +170,7 @@ fn one_life(context: &Context, number: usize, rounds: u64, seed: u64, options: &
         .collect();
     let Some(setup) = setups.get(number % setups.len().max(1)) else {
         context.announce(&format!("no configuration has {:?} in its name", options.setup));
-        return (Tally { passed: 0, failed: 1 }, Figures::default());
+        return (Tally::of(false), Figures::default());
     };
     let mut tally = Tally::default();
     let failed = |tally: &mut Tally, what: &str| {

@@ -11,8 +11,7 @@ use zebu_testkit::ensemble::Role;
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
-use super::curator;
-use super::servers::{PATIENCE, Servers, VOTERS, until};
+use super::servers::{PATIENCE, Servers, VOTERS};
 
 const CLIENTS: usize = 30;
 /// How long a leader stays frozen after it has been replaced, in turn. It wakes while its successor takes over, or later.
@@ -32,7 +31,7 @@ pub(super) fn run(
     freezes: u32,
 ) -> Result<String> {
     servers.settle()?;
-    let mut clients = Clients::new(curator::start(workspace, folder, "BusyClients", CLIENTS, &servers)?)?;
+    let mut clients = Clients::new(servers.start_curator(workspace, folder, "BusyClients", CLIENTS)?)?;
     let mut report = clients.await_progress()?;
     ensure!(
         report.suspended.is_empty(),
@@ -89,7 +88,7 @@ fn replace(servers: &mut Servers, leader: usize, fault: Fault) -> Result<()> {
         Fault::Freeze(_) => servers.ensemble.member(leader).pause()?,
     }
     let others = [1, 2].map(|distance| &servers.ensemble.members()[(leader + distance) % VOTERS]);
-    until("another server leads", || {
+    servers.until("another server leads", || {
         ensure!(others.iter().any(|other| other.role() == Role::Leader), "none does");
         Ok(())
     })?;

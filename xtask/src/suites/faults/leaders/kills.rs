@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use zebu_testkit::client::{Event, Mode, Op, Session, code};
 
-use super::servers::{COUNT, SESSION_MS, Servers, VOTERS, until};
+use super::servers::{COUNT, SESSION_MS, Servers, VOTERS};
 
 const CLIENTS_PER_SERVER: usize = 5;
 const WATCHED: &str = "/watched";
@@ -69,7 +69,7 @@ fn kill(servers: &mut Servers) -> Result<usize> {
         client.try_send(&Op::Exists(lock_of(client)))?;
     }
     let other = servers.clients[(leader + 1) % VOTERS];
-    until("a write succeeds", || {
+    servers.until("a write succeeds", || {
         Ok(Session::open(other, SESSION_MS)?.must(&Op::set(WATCHED, "", -1))?)
     })?;
     let count = clients.len();

@@ -5,7 +5,6 @@
 
 mod busy;
 mod comparison;
-mod curator;
 mod kills;
 mod load;
 mod members;
@@ -13,33 +12,23 @@ mod moves;
 mod servers;
 mod silence;
 
-use std::collections::BTreeSet;
-use std::env;
-use std::path::{self, Path, PathBuf};
+use std::path::Path;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Args, ValueEnum};
+use zebu_testkit::ensemble::Setup;
 use zebu_testkit::ensemble::network::Network;
-use zebu_testkit::ensemble::{Setup, isolation};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
 use self::servers::Servers;
 use crate::harness::context::{Context, Tally};
-use crate::harness::install::{self, Need};
-use crate::harness::report::Progress;
-use crate::suites::faults::chaos;
+use crate::harness::install::Need;
+use crate::harness::launch::{self, Suite};
 
 /// The name of the folders with the sources of the helper programs, and with what is compiled from them.
 const SUITE: &str = "leaders";
-
-/// Tests of what clients notice of a change of leader.
-#[derive(clap::Subcommand)]
-pub enum Command {
-    /// Move, kill, freeze and cut off leaders, and check what their clients notice
-    Leaders(Options),
-}
 
 /// Options of `cargo xtask leaders`.
 #[derive(Args)]
@@ -78,9 +67,6 @@ pub struct Options {
     /// A further line for zoo.cfg (can be repeated)
     #[arg(long, value_name = "KEY=VALUE")]
     setting: Vec<String>,
-    /// Run this program instead of building zebu
-    #[arg(long, value_name = "FILE")]
-    zebu: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -103,27 +89,39 @@ enum Part {
     Load,
 }
 
-impl Command {
-    /// Runs the command. Returns `true` if all checks pass.
-    ///
-    /// # Errors
-    /// When the run cannot be prepared.
-    pub fn run(self, workspace: &Workspace) -> Result<bool> {
-        let Self::Leaders(options) = self;
-        if isolation::is_inside() {
-            return run_inside(workspace, &options);
+impl Suite for Options {
+    const NAME: &str = SUITE;
+
+    fn needs(&self) -> Vec<Need> {
+        let of = |part: &Part| match part {
+            Part::Kills | Part::Locks | Part::Load => vec![],
+            Part::Moves | Part::Busy => vec![Need::Java, Need::JavaClientTests],
+            Part::Silence | Part::Members => vec![Need::Java, Need::MavenZooKeeper],
+            Part::Comparison => vec![Need::Java, Need::MavenZooKeeper, Need::CClient, Need::Tunnels],
+        };
+        self.only.iter().flat_map(of).collect()
+    }
+
+    fn is_isolated(&self) -> bool {
+        true
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let has_comparison = self.only.contains(&Part::Comparison);
+        if has_comparison {
+            comparison::compile(context)?;
         }
-        if options.zebu.is_none() {
-            chaos::build(workspace)?;
-        }
-        let progress = Progress::start(1, 1, "leaders", "prepare clients and servers");
-        let context = Context::new(workspace.clone(), "leaders", progress.clone())?;
-        prepare(&context, &options.only).with_context(|| format!("see {}", context.log_path().display()))?;
-        progress.finish("clients and servers are ready");
-        let status = isolation::command(env::args_os().skip(1))?.status();
-        Ok(status
-            .context("cannot start unshare: it comes with util-linux")?
-            .success())
+        let mut network = Network::build(if has_comparison {
+            comparison::HOSTS
+        } else {
+            servers::COUNT
+        })?;
+        let run = |&part: &Part| {
+            let play = |folder: &Path| play(part, context.workspace(), self, &mut network, folder);
+            let tally = launch::case(context, &format!("{part:?}"), play);
+            network.heal().map(|()| tally)
+        };
+        self.only.iter().map(run).sum()
     }
 }
 
@@ -132,103 +130,21 @@ impl Command {
 /// # Errors
 /// When the run cannot be prepared.
 pub fn step(context: &Context) -> Result<Tally> {
-    // On a busy machine, a server may be silent for long, and an election may be slow.
-    const PATIENT: &str = "--rounds 10 --setting holdClientsMs=15000 --setting silenceLimitMs=10000";
-    curator::compile(context)?;
-    run_parts(
-        context,
-        &[("moves", PATIENT), ("kills", PATIENT), ("locks", ""), ("members", "")],
-    )
+    let parts = ["moves", "kills", "locks", "members"];
+    launch::isolated(context, parts.map(|part| [SUITE, "--only", part, "--rounds", "10"]))
 }
 
-/// Runs the short form of the part `busy`, as a step of `cargo xtask test`.
-///
-/// # Errors
-/// When the run cannot be prepared.
+/// Like [`step`], for the part `busy`.
 pub fn busy_step(context: &Context) -> Result<Tally> {
-    // On a busy machine, an election may be slow, and a leader without a fault may be silent for seconds. The silence
-    // limit stays below `syncLimit`, so that it is still what replaces a frozen leader.
-    const PATIENT: &str = "--kills 5 --freezes 2 --setting holdClientsMs=15000 --setting silenceLimitMs=5000";
-    curator::compile(context)?;
-    run_parts(context, &[("busy", PATIENT)])
+    launch::isolated(context, [[SUITE, "--only", "busy", "--kills", "5", "--freezes", "2"]])
 }
 
-/// Runs the short form of the part `comparison`, as a step of `cargo xtask test`.
-///
-/// # Errors
-/// When the run cannot be prepared.
+/// Like [`step`], for the part `comparison`.
 pub fn comparison_step(context: &Context) -> Result<Tally> {
-    comparison::compile(context)?;
-    run_parts(
+    launch::isolated(
         context,
-        &[("comparison", &format!("--cases {}", comparison::SHORT_FORM))],
+        [[SUITE, "--only", "comparison", "--cases", comparison::SHORT_FORM]],
     )
-}
-
-/// Runs each part with its further arguments.
-fn run_parts(context: &Context, parts: &[(&str, &str)]) -> Result<Tally> {
-    let mut tally = Tally::default();
-    for &(part, more) in parts {
-        let arguments = ["leaders", "--only", part].into_iter().chain(more.split_whitespace());
-        let (passed, output) = context.run_for_result(&mut isolation::command(arguments)?)?;
-        context.announce(&output);
-        tally.passed += u64::from(passed);
-        tally.failed += u64::from(!passed);
-    }
-    Ok(tally)
-}
-
-fn prepare(context: &Context, parts: &[Part]) -> Result<()> {
-    install::install(context, &BTreeSet::from([Need::Iproute2]))?;
-    let has_any = |wanted: &[Part]| wanted.iter().any(|part| parts.contains(part));
-    if has_any(&[Part::Silence, Part::Members, Part::Comparison]) {
-        install::install(
-            context,
-            &BTreeSet::from([Need::Java, Need::Maven, Need::MavenZooKeeper]),
-        )?;
-    }
-    if has_any(&[Part::Moves, Part::Busy]) {
-        install::install(
-            context,
-            &BTreeSet::from([Need::Java, Need::Maven, Need::JavaClientTests]),
-        )?;
-        curator::compile(context)?;
-    }
-    if has_any(&[Part::Comparison]) {
-        install::install(context, &BTreeSet::from([Need::CClient]))?;
-        comparison::compile(context)?;
-    }
-    Ok(())
-}
-
-fn run_inside(workspace: &Workspace, options: &Options) -> Result<bool> {
-    chaos::run::end_at_signals()?;
-    let zebu = options.zebu.clone().unwrap_or_else(|| workspace.zebu_binary());
-    let workspace = workspace.with_zebu_binary(path::absolute(zebu)?);
-    let has_comparison = options.only.contains(&Part::Comparison);
-    let mut network = Network::build(if has_comparison {
-        comparison::HOSTS
-    } else {
-        servers::COUNT
-    })?;
-    let mut has_passed = true;
-    for &part in &options.only {
-        let folder = tempfile::Builder::new()
-            .prefix("leaders-")
-            .tempdir_in(workspace.logs())?;
-        match play(part, &workspace, options, &mut network, folder.path()) {
-            Ok(result) => println!("{part:?}: {result}"),
-            Err(error) => {
-                println!(
-                    "{part:?} FAILED: {error:#}\nthe logs are in {}",
-                    folder.keep().display()
-                );
-                has_passed = false;
-            }
-        }
-        network.heal()?;
-    }
-    Ok(has_passed)
 }
 
 /// Runs one part, and returns its figures.

@@ -8,15 +8,14 @@ use anyhow::{Context as _, Result, ensure};
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
-use super::curator;
 use super::servers::{COUNT, PATIENCE, Servers, VOTERS};
-use crate::suites::faults::chaos::faults::move_leader;
+use crate::harness::programs::move_leader;
 
 const CLIENTS: usize = 50;
 
 pub(super) fn run(mut servers: Servers, workspace: &Workspace, folder: &Path, rounds: u32) -> Result<String> {
     let mut leader = servers.settle()?;
-    let mut clients = curator::start(workspace, folder, "Latches", CLIENTS, &servers)?;
+    let mut clients = servers.start_curator(workspace, folder, "Latches", CLIENTS)?;
     let mut writes = await_progress(&mut clients)?;
     let mut times = Vec::new();
     for round in 0..rounds as usize {

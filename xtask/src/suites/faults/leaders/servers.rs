@@ -2,16 +2,20 @@
 
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::Result;
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::process::Process;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
-use crate::suites::java::admin::SUPER_DIGEST;
+use zebu_testkit::superuser;
+
+use super::SUITE;
+use crate::harness::parallel::all_at_once;
+use crate::harness::programs;
 
 /// Number of voters, and the index of the observer.
 pub(super) const VOTERS: usize = 3;
@@ -37,7 +41,7 @@ impl Servers {
         let own = [
             "maxClientCnxns=0".to_owned(),
             "preAllocSize=1024".to_owned(),
-            format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"),
+            superuser::SETTING.to_owned(),
         ];
         let setup = Setup {
             observers: [VOTERS].into(),
@@ -62,10 +66,28 @@ impl Servers {
         Ok(Self { ensemble, clients })
     }
 
+    /// Starts the Curator program `class` with `count` clients. Its output goes to `clients.log` in `folder`.
+    pub(super) fn start_curator(
+        &self,
+        workspace: &Workspace,
+        folder: &Path,
+        class: &str,
+        count: usize,
+    ) -> Result<Process> {
+        let mut java = programs::curator(workspace, folder, SUITE, class, 192)?;
+        java.arg(count.to_string())
+            .args(self.clients.iter().map(ToString::to_string));
+        Process::spawn("the Curator clients", &mut java, &folder.join("clients.log"))
+    }
+
+    pub(super) fn until<T>(&self, what: &str, attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        self.ensemble.until(what, PATIENCE, attempt)
+    }
+
     /// Waits until every server carries out writes, and returns the index of the leader.
     pub(super) fn settle(&mut self) -> Result<usize> {
-        side_by_side(&self.clients, |address| {
-            until("all servers write", || {
+        all_at_once(&self.clients, |address| {
+            self.until("all servers write", || {
                 let mut session = Session::open(*address, SESSION_MS)?;
                 // Opening and closing a local session are no writes.
                 session.must(&Op::set("/", "", -1))?;
@@ -79,30 +101,5 @@ impl Servers {
     pub(super) fn epoch(&self) -> Result<i64> {
         let (reply, _) = Session::open(self.clients[0], SESSION_MS)?.call(&Op::Close)?;
         Ok(reply.zxid >> 32)
-    }
-}
-
-/// Does the work for each item in a thread of its own. Returns the results in the order of the items.
-pub(super) fn side_by_side<I: Send, T: Send>(
-    items: impl IntoIterator<Item = I>,
-    work: impl Fn(I) -> Result<T> + Sync,
-) -> Result<Vec<T>> {
-    thread::scope(|scope| {
-        let threads: Vec<_> = items.into_iter().map(|item| scope.spawn(|| work(item))).collect();
-        threads
-            .into_iter()
-            .map(|thread| thread.join().map_err(|_| anyhow!("a thread panicked"))?)
-            .collect()
-    })
-}
-
-/// Repeats an attempt until it succeeds.
-pub(super) fn until<T>(what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
-    let begun = Instant::now();
-    loop {
-        match attempt() {
-            Err(_) if begun.elapsed() < PATIENCE => thread::sleep(Duration::from_millis(20)),
-            result => return result.with_context(|| format!("waiting until {what}")),
-        }
     }
 }

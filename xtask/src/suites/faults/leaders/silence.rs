@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use zebu_testkit::client::{Mode, Op, Session, code};
 use zebu_testkit::ensemble::network::{Cut, Network};
 
-use super::servers::{COUNT, PATIENCE, SESSION_MS, Servers, VOTERS, until};
+use super::servers::{COUNT, PATIENCE, SESSION_MS, Servers, VOTERS};
 
 /// The shortest session that the servers grant.
 const SHORT_SESSION_MS: i32 = 4000;
@@ -43,7 +43,7 @@ fn pause(servers: &mut Servers, network: &mut Network, fault: Fault) -> Result<D
         Fault::CutOff => network.cut(Cut::around(&[leader], COUNT))?,
     }
     let (begun, other) = (Instant::now(), servers.clients[(leader + 1) % VOTERS]);
-    until("a write succeeds", || {
+    servers.until("a write succeeds", || {
         Ok(Session::open_within(other, SESSION_MS, ATTEMPT)?.must(&Op::set("/", "", -1))?)
     })?;
     let pause = begun.elapsed();
@@ -83,7 +83,7 @@ fn expire_lock(servers: &Servers, network: &mut Network, index: usize) -> Result
     let holding = thread::spawn(move || last_answer(holder, cut));
     // A new session is a write, so its server has applied everything before it.
     let other = servers.clients[(index + 1) % VOTERS];
-    let expired = until("the lock expires", || {
+    let expired = servers.until("the lock expires", || {
         let (reply, _) = Session::open(other, SESSION_MS)?.call(&read)?;
         ensure!(reply.err == code::NO_NODE, "the lock exists");
         Ok(cut.elapsed())

@@ -15,18 +15,19 @@ mod rounds;
 mod servers;
 
 use std::collections::BTreeMap;
-use std::env;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum as _};
-use zebu_testkit::ensemble::isolation;
 use zebu_testkit::random::Random;
 use zebu_testkit::workspace::Workspace;
 
-use crate::harness::contenders::{self, Contenders};
-use crate::suites::faults::chaos;
+use crate::harness::contenders::Contenders;
+use crate::harness::context::{Context, Tally};
+use crate::harness::dump::copy_folder;
+use crate::harness::install::Need;
+use crate::harness::launch::{self, Suite};
 use ledger::Ledger;
 use rounds::Round;
 use servers::Servers;
@@ -40,9 +41,6 @@ pub struct Options {
     /// Seed for the order of the rounds and the choice of members
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Run this program instead of building zebu
-    #[arg(long, value_name = "FILE")]
-    zebu: Option<PathBuf>,
     /// Size of each server's volume, in MiB
     #[arg(long, default_value_t = 128, value_parser = clap::value_parser!(u32).range(32..=1024))]
     volume_mib: u32,
@@ -57,46 +55,38 @@ pub struct Options {
     keep: bool,
 }
 
-/// Runs `cargo xtask limits`. Returns `true` if all checks pass.
-///
-/// # Errors
-/// When the run cannot be prepared.
-pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
-    if isolation::is_inside() {
-        return run_inside(workspace, options);
-    }
-    if options.zebu.is_none() {
-        chaos::build(workspace)?;
-    }
-    contenders::prepare(workspace, "limits", &[])?;
-    let status = isolation::command(env::args_os().skip(1))?.status();
-    Ok(status
-        .context("cannot start unshare: it comes with util-linux")?
-        .success())
-}
+impl Suite for Options {
+    const NAME: &str = "limits";
 
-fn run_inside(workspace: &Workspace, options: &Options) -> Result<bool> {
-    let seed = options.seed;
-    println!(
-        "limits: volumes of {} MiB, {} MiB of memory, seed {seed}",
-        options.volume_mib, options.memory_mib
-    );
-    let folder = tempfile::Builder::new()
-        .prefix("limits-")
-        .tempdir_in(workspace.logs())?;
-    let outcome = Run::start(workspace, options, folder.path(), seed).and_then(|mut run| {
-        let outcome = run.play_all(options);
-        run.print_figures();
-        outcome.map_err(|error| run.servers.explain(error))
-    });
-    if outcome.is_err() || options.keep {
-        println!("the logs are in {}", folder.keep().display());
+    fn needs(&self) -> Vec<Need> {
+        vec![Need::Java, Need::JavaClientTests]
     }
-    match &outcome {
-        Ok(()) => println!("passed: never two holders, no acknowledged write lost, no server ended by itself"),
-        Err(error) => println!("FAILED: {error:#}"),
+
+    fn is_isolated(&self) -> bool {
+        true
     }
-    Ok(outcome.is_ok())
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let Self {
+            volume_mib,
+            memory_mib,
+            seed,
+            ..
+        } = self;
+        println!("volumes of {volume_mib} MiB, {memory_mib} MiB of memory, seed {seed}");
+        Ok(launch::case(context, Self::NAME, |folder| {
+            let mut run = Run::start(context.workspace(), self, folder, *seed)?;
+            let outcome = run.play_all(self);
+            run.print_figures();
+            outcome.map_err(|error| run.servers.explain(error))?;
+            if self.keep {
+                let kept = context.workspace().logs().join(format!("limits-{seed}"));
+                copy_folder(folder, &kept)?;
+                println!("the logs are in {}", kept.display());
+            }
+            Ok("never two holders, no acknowledged write lost, no server ended by itself".to_owned())
+        }))
+    }
 }
 
 /// The clients and servers of a run. The clients are stopped first.

@@ -156,11 +156,11 @@ impl Run {
         let paths: Vec<String> = (0..BULK_NODES).map(|number| format!("{BULK}/{number}")).collect();
         self.servers.create(&[BULK.to_owned()])?;
         self.servers.create(&paths)?;
-        let (head, snapshot) = self.servers.until("a snapshot is sent", |servers| {
+        let response = self.servers.until("a snapshot is sent", |servers| {
             admin(servers.leader()?, "GET /commands/snapshot", b"")
         })?;
-        let head = head.to_lowercase();
-        let taken = head.lines().find_map(|line| line.strip_prefix("last_zxid: 0x"));
+        let snapshot = &response.body;
+        let taken = response.header("last_zxid").and_then(|zxid| zxid.strip_prefix("0x"));
         let taken = i64::from_str_radix(taken.context("the snapshot has no last_zxid")?, 16)?;
         self.contenders.move_mutex()?;
         self.servers.delete(&paths)?;
@@ -171,13 +171,13 @@ impl Run {
         if round == Round::BrokenRestore {
             told = format!(
                 "killed at {} of {BULK_NODES} nodes, then ",
-                self.break_restore(&snapshot)?
+                self.break_restore(snapshot)?
             );
         }
-        let (_, answer) = self.servers.until("the restore succeeds", |servers| {
-            admin(servers.leader()?, RESTORE, &snapshot)
+        let answer = self.servers.until("the restore succeeds", |servers| {
+            admin(servers.leader()?, RESTORE, snapshot)
         })?;
-        let answer: Value = serde_json::from_slice(&answer)?;
+        let answer: Value = serde_json::from_slice(&answer.body)?;
         let last = answer["last_zxid"]
             .as_i64()
             .with_context(|| format!("no last_zxid in {answer}"))?;

@@ -3,28 +3,29 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File, Permissions};
+use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
-use std::{io, thread};
+use std::time::Duration;
 
 use anyhow::{Context as _, Error, Result, bail, ensure};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use zebu_testkit::client::{Answer, Op, Session, code};
 use zebu_testkit::ensemble::disk::Disk;
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::http::{Request, Response};
 use zebu_testkit::ports;
+use zebu_testkit::process::Memory;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
 use super::Options;
-use crate::suites::java::admin::{SUPER_DIGEST, exchange};
+use zebu_testkit::superuser;
 
 /// Time limit for everything that must happen by itself.
 const PATIENCE: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(200);
 /// The ports are fixed, because the run has a network of its own.
 const ADMIN_PORTS: [u16; 3] = [8081, 8082, 8083];
 const FOREIGN_FILE: &str = "foreign";
@@ -41,27 +42,19 @@ pub(super) fn session(address: SocketAddr) -> io::Result<Session> {
     Session::open_within(address, 20_000, Duration::from_secs(10))
 }
 
-/// Sends an admin command to the server at `index` as the superuser. Returns the head and the body of its success.
-pub(super) fn admin(index: usize, line: &str, content: &[u8]) -> Result<(String, Vec<u8>)> {
-    let (head, body) = exchange(
-        ports::loopback(ADMIN_PORTS[index]),
-        line,
-        "digest super:secret",
-        content,
-    )?;
-    ensure!(head.contains("200 OK"), "{line}: {}", String::from_utf8_lossy(&body));
-    Ok((head, body))
+/// Sends an admin command to the server at `index` as the superuser. Fails unless it succeeds.
+pub(super) fn admin(index: usize, line: &str, content: &[u8]) -> Result<Response> {
+    let request = Request::new(ports::loopback(ADMIN_PORTS[index]), line).by_superuser();
+    request.body(content).try_send()?.success()
 }
 
 impl Servers {
     pub(super) fn start(workspace: &Workspace, options: &Options, folder: &Path) -> Result<Self> {
         let volumes = ["1", "2", "3"].map(|sid| Disk::mount(&folder.join(sid).join("data"), options.volume_mib));
         let volumes = volumes.into_iter().collect::<Result<_>>()?;
-        let loopback = Command::new("ip").args(["link", "set", "lo", "up"]).status()?;
-        ensure!(loopback.success(), "the loopback interface cannot be set up");
         // Run a copy, because a build may replace the program during a long run.
         let (program, limited) = (folder.join("zebu"), folder.join("zebu-limited"));
-        let original = options.zebu.clone().unwrap_or_else(|| workspace.zebu_binary());
+        let original = workspace.zebu_binary();
         fs::copy(&original, &program).with_context(|| format!("cannot copy {}", original.display()))?;
         let kib = options.memory_mib << 10;
         fs::write(
@@ -75,7 +68,7 @@ impl Servers {
             "admin.rateLimiterIntervalInMS=0",
             "autopurge.purgeInterval=1",
             "maxSessionTimeout=120000",
-            &format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"),
+            superuser::SETTING,
         ];
         let admin_ports = ADMIN_PORTS.map(|port| vec![format!("admin.serverPort={port}")]);
         let setup = Setup {
@@ -102,24 +95,17 @@ impl Servers {
             if let Some(status) = member.ended()? {
                 bail!("{} has ended by itself ({status})", member.name());
             }
-            self.resident_kib_max = self
-                .resident_kib_max
-                .max(member.pid().and_then(resident_kib).unwrap_or(0));
+            if let Some(memory) = member.pid().and_then(|pid| Memory::of(pid).ok()) {
+                self.resident_kib_max = self.resident_kib_max.max(memory.peak_kib);
+            }
         }
         Ok(())
     }
 
     /// Repeats `attempt` until it succeeds. Fails after [`PATIENCE`], or as soon as a server has ended by itself.
     pub(super) fn until<T>(&mut self, what: &str, mut attempt: impl FnMut(&Self) -> Result<T>) -> Result<T> {
-        let start = Instant::now();
-        loop {
-            let outcome = attempt(self);
-            self.watch()?;
-            if outcome.is_ok() || start.elapsed() > PATIENCE {
-                return outcome.with_context(|| format!("waited {PATIENCE:?} in vain until {what}"));
-            }
-            thread::sleep(POLL);
-        }
+        let value = self.ensemble.until(what, PATIENCE, || attempt(self))?;
+        self.watch().map(|()| value)
     }
 
     pub(super) fn leader(&self) -> Result<usize> {
@@ -228,10 +214,4 @@ impl Servers {
         }
         self.ensemble.explain(error.context(text + "\nand"))
     }
-}
-
-/// Returns the most memory that a process has had resident.
-fn resident_kib(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    status.split_once("VmHWM:")?.1.split_whitespace().next()?.parse().ok()
 }

@@ -6,25 +6,13 @@
 
 mod rounds;
 
-use std::env;
-use std::path::{self, PathBuf};
+use anyhow::{Result, ensure};
+use clap::Args;
 
-use anyhow::{Context as _, Result, ensure};
-use clap::{Args, Subcommand};
-use zebu_testkit::ensemble::isolation;
-use zebu_testkit::workspace::Workspace;
-
-use crate::harness::contenders;
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
-use crate::suites::faults::chaos;
-
-/// Tests of `zebu lock` beside Curator.
-#[derive(Subcommand)]
-pub enum Command {
-    /// Let zebu lock and Curator compete for one lock through kills and partitions
-    Lock(Options),
-}
+use crate::harness::launch::{self, Suite};
+use crate::harness::programs;
 
 /// Options of `cargo xtask lock`.
 #[derive(Args)]
@@ -35,45 +23,32 @@ pub struct Options {
     /// The three servers, as for `cargo xtask chaos`
     #[arg(long, default_value = "zebu")]
     program: String,
-    /// Run this program instead of building zebu
-    #[arg(long, value_name = "FILE")]
-    zebu: Option<PathBuf>,
 }
 
-impl Command {
-    /// Runs the command. Returns `true` if all checks pass.
-    ///
-    /// # Errors
-    /// When the run cannot be prepared.
-    pub fn run(self, workspace: &Workspace) -> Result<bool> {
-        let Self::Lock(options) = self;
-        let programs = chaos::programs(&options.program, 3)?;
-        if !isolation::is_inside() {
-            if options.zebu.is_none() {
-                chaos::build(workspace)?;
-            }
-            let java = (options.program != "zebu").then_some(Need::MavenZooKeeper);
-            contenders::prepare(workspace, "lock", java.as_slice())?;
-            let status = isolation::command(env::args_os().skip(1))?.status();
-            return Ok(status.context("cannot start unshare")?.success());
-        }
-        chaos::run::end_at_signals()?;
-        let zebu = path::absolute(options.zebu.unwrap_or_else(|| workspace.zebu_binary()))?;
-        let folder = tempfile::tempdir_in(workspace.logs())?;
-        let played = rounds::play(
-            &workspace.with_zebu_binary(zebu),
-            folder.path(),
-            &programs,
-            options.rounds.into(),
-        );
-        let outcome = played.and_then(|turns| judge(&turns));
-        match &outcome {
-            Ok((zebu, curator)) => {
-                println!("passed: {zebu} turns of zebu lock, {curator} of Curator, never two holders")
-            }
-            Err(error) => println!("FAILED: {error:#}\nthe logs are in {}", folder.keep().display()),
-        }
-        Ok(outcome.is_ok())
+impl Suite for Options {
+    const NAME: &str = "lock";
+
+    fn needs(&self) -> Vec<Need> {
+        [vec![Need::Java, Need::JavaClientTests], programs::needs(&self.program)].concat()
+    }
+
+    fn is_isolated(&self) -> bool {
+        true
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let programs = programs::servers(&self.program, 3)?;
+        Ok(launch::case(context, Self::NAME, |folder| {
+            let (zebu, curator) = judge(&rounds::play(
+                context.workspace(),
+                folder,
+                &programs,
+                self.rounds.into(),
+            )?)?;
+            Ok(format!(
+                "{zebu} turns of zebu lock, {curator} of Curator, never two holders"
+            ))
+        }))
     }
 }
 
@@ -82,13 +57,7 @@ impl Command {
 /// # Errors
 /// When the run cannot be prepared.
 pub fn step(context: &Context) -> Result<Tally> {
-    contenders::compile(context)?;
-    let (passed, output) = context.run_for_result(&mut isolation::command(["lock", "--rounds", "8"])?)?;
-    context.announce(&output);
-    Ok(Tally {
-        passed: passed.into(),
-        failed: (!passed).into(),
-    })
+    launch::isolated(context, [["lock", "--rounds", "8"]])
 }
 
 /// Checks lines of the form `TOKEN HOLDER`. Returns how many turns `zebu lock` and Curator have had.

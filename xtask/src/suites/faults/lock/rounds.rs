@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use std::{fs, thread};
 
 use anyhow::{Context as _, Result, ensure};
@@ -183,12 +183,11 @@ impl Run<'_> {
     }
 
     fn until(&mut self, what: &str, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-        let start = Instant::now();
-        while !holds()? {
-            ensure!(start.elapsed() < PATIENCE, "waited in vain until {what}");
-            self.curator.check()?;
-            thread::sleep(Duration::from_millis(50));
-        }
+        self.ensemble.until(what, PATIENCE, || {
+            // A violation that the clients have seen ends the wait, and is reported below.
+            ensure!(self.curator.check().is_err() || holds()?, "not yet");
+            Ok(())
+        })?;
         self.curator.check()
     }
 }

@@ -1,5 +1,7 @@
 //! Scenarios on volumes of 100 MiB, which have a reserve of 10 MiB.
 
+use std::thread;
+
 use zebu_testkit::java::JavaVersion;
 
 use super::*;
@@ -66,7 +68,7 @@ fn check_free(servers: &Servers, mib: u64) -> Result<()> {
 
 /// Writes until a write is refused. A leader may hand over on the way, if it is the first to be full.
 fn fill_by_writes(servers: &Servers, op: impl Fn(usize) -> Op) -> Result<usize> {
-    until("a write is refused", || {
+    servers.until("a write is refused", || {
         until_refused(&mut servers.try_session(0)?, &op).ok()
     })
 }
@@ -75,7 +77,9 @@ fn fast_writer(servers: &mut Servers) -> Result<()> {
     servers.session(0)?.must(&create(0, 0))?;
     fill_by_writes(servers, |_| set(0, 300_000))?;
     check_free(servers, 4)?;
-    until("a delete succeeds", || servers.try_session(0)?.must(&delete(0)).ok()).map(drop)
+    servers
+        .until("a delete succeeds", || servers.try_session(0)?.must(&delete(0)).ok())
+        .map(drop)
 }
 
 fn endless_writer(servers: &mut Servers) -> Result<()> {
@@ -86,10 +90,10 @@ fn endless_writer(servers: &mut Servers) -> Result<()> {
 
 fn deletes_make_room(servers: &mut Servers) -> Result<()> {
     fill_by_writes(servers, |number| create(number, 10_000))?;
-    until("the nodes are deleted", || {
+    servers.until("the nodes are deleted", || {
         send_all(&mut servers.try_session(0)?, (0..10_000).map(delete)).ok()
     })?;
-    until("the volumes have room", || check_free(servers, 12).ok())?;
+    servers.until("the volumes have room", || check_free(servers, 12).ok())?;
     servers.until_create_gives(0, 0)
 }
 
@@ -148,7 +152,7 @@ fn no_byte_left(servers: &mut Servers) -> Result<()> {
 fn full_follower(servers: &mut Servers) -> Result<()> {
     servers.disks[0].fill_but(5 * MIB)?;
     send_all(&mut servers.session(2)?, (0..200).map(|number| create(number, 100_000)))?;
-    until("the follower leaves", || {
+    servers.until("the follower leaves", || {
         (!servers.ensemble.roles()[0].serves()).then_some(())
     })?;
     servers.disks[0].relieve()?;

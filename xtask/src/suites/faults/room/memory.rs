@@ -1,9 +1,12 @@
 //! Scenarios with a memory limit of 256 MiB.
 
+use std::thread;
+
 use std::fs;
 use std::io::Write as _;
 use std::process::Command;
 
+use zebu_testkit::process::Memory;
 use zebu_testkit::process::Process;
 
 use super::*;
@@ -38,11 +41,9 @@ const fn scenario(name: &'static str, servers: &'static [Product], run: fn(&mut 
 /// Checks that a server's process has never been larger than its limit.
 fn check_peak(servers: &Servers, index: usize, limit_mib: u64) -> Result<()> {
     let pid = servers.ensemble.members()[index].pid().context("no process")?;
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let kib = |key: &str| status.split_once(key)?.1.split_whitespace().next()?.parse::<u64>().ok();
+    let memory = Memory::of(pid)?;
     // The kernel takes the pages of the program back before it ends a process.
-    let (peak, program) = kib("VmHWM:").zip(kib("RssFile:")).context("the server has ended")?;
-    let peak_mib = (peak - program) >> 10;
+    let peak_mib = (memory.peak_kib - memory.files_kib) >> 10;
     println!("  server {} took at most {peak_mib} MiB", index + 1);
     ensure!(peak_mib < limit_mib, "the limit is {limit_mib} MiB");
     Ok(())
@@ -51,8 +52,9 @@ fn check_peak(servers: &Servers, index: usize, limit_mib: u64) -> Result<()> {
 fn nodes(servers: &mut Servers, clients: usize, bytes: usize) -> Result<()> {
     let all = 0..servers.disks.len();
     let addresses = &servers.ensemble.clients();
+    let shared = &*servers;
     let fill = move |client: usize| {
-        until("a create is refused", || {
+        shared.until("a create is refused", || {
             let mut session = Session::open(addresses[client % addresses.len()], 20_000).ok()?;
             until_refused(&mut session, |number| create(number * clients + client, bytes)).ok()
         })
@@ -99,7 +101,7 @@ fn overwrites(servers: &mut Servers) -> Result<()> {
     for _ in 0..3 {
         refused_of(&mut session, (0..count).rev().map(|number| set(number, 100_000)))?;
     }
-    until("a snapshot is completed", || {
+    servers.until("a snapshot is completed", || {
         (servers.count_in_log(2, "snapshot written") > 1).then_some(())
     })?;
     (0..3).try_for_each(|index| check_peak(servers, index, LIMIT_MIB))

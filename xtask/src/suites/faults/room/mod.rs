@@ -1,17 +1,19 @@
 //! Scenarios in which real servers run out of disk space or memory. No server may end by itself in any of them.
 
-use std::thread;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::disk::Disk;
-use zebu_testkit::ensemble::{Ensemble, Place, Setup, isolation};
+use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
 use crate::harness::context::{Context, Tally};
+use crate::harness::install::Need;
+use crate::harness::launch::{self, Suite};
 
 mod disk;
 mod memory;
@@ -43,29 +45,29 @@ struct Scenario {
 const ONE: &[Product] = &[Product::Zebu];
 const THREE: &[Product] = &[Product::Zebu; 3];
 
-/// Runs `cargo xtask room` on the release build. Returns `true` if all scenarios pass.
-///
-/// # Errors
-/// When the namespaces cannot be created.
-pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
-    if !isolation::is_inside() {
-        return Ok(isolation::command(["room", &options.only])?.status()?.success());
+impl Suite for Options {
+    const NAME: &str = "room";
+
+    fn needs(&self) -> Vec<Need> {
+        vec![Need::Java, Need::DebianZooKeeper]
     }
-    let loopback = std::process::Command::new("ip")
-        .args(["link", "set", "lo", "up"])
-        .status();
-    ensure!(loopback.context("cannot start ip")?.success(), "no loopback interface");
-    let mut passes = true;
-    for scenario in all().filter(|scenario| scenario.name.contains(&options.only)) {
-        let began = Instant::now();
-        let played = play(workspace, scenario);
-        passes &= played.is_ok();
-        match played {
-            Ok(()) => println!("{}: ok in {:.1?}", scenario.name, began.elapsed()),
-            Err(error) => println!("{}: FAILED: {error:#}", scenario.name),
-        }
+
+    fn is_isolated(&self) -> bool {
+        true
     }
-    Ok(passes)
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let run = |scenario: &Scenario| {
+            launch::case(context, scenario.name, |folder| {
+                let began = Instant::now();
+                play(context.workspace(), scenario, folder).map(|()| format!("ok in {:.1?}", began.elapsed()))
+            })
+        };
+        Ok(all()
+            .filter(|scenario| scenario.name.contains(&self.only))
+            .map(run)
+            .sum())
+    }
 }
 
 /// Runs the scenarios as a step of `cargo xtask test`.
@@ -73,23 +75,16 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
 /// # Errors
 /// When the namespaces cannot be created.
 pub fn step(context: &Context) -> Result<Tally> {
-    let mut tally = Tally::default();
-    for scenario in all() {
-        let (passed, output) = context.run_for_result(&mut isolation::command(["room", scenario.name])?)?;
-        context.announce(&output);
-        tally.passed += u64::from(passed);
-        tally.failed += u64::from(!passed);
-    }
-    Ok(tally)
+    launch::isolated(context, all().map(|scenario| ["room", scenario.name]))
 }
 
 fn all() -> impl Iterator<Item = &'static Scenario> {
     disk::SCENARIOS.iter().chain(memory::SCENARIOS)
 }
 
-fn play(workspace: &Workspace, scenario: &Scenario) -> Result<()> {
-    let (folder, count) = (tempfile::tempdir()?, scenario.servers.len());
-    let mount = |sid: usize| Disk::mount(&folder.path().join(format!("{sid}/data")), scenario.volume_mib);
+fn play(workspace: &Workspace, scenario: &Scenario, folder: &Path) -> Result<()> {
+    let count = scenario.servers.len();
+    let mount = |sid: usize| Disk::mount(&folder.join(format!("{sid}/data")), scenario.volume_mib);
     let disks = (1..=count).map(mount).collect::<Result<_>>()?;
     let setup = Setup {
         tick_ms: 1000,
@@ -97,7 +92,7 @@ fn play(workspace: &Workspace, scenario: &Scenario) -> Result<()> {
         ..Setup::default()
     };
     let places = Place::loopback_free(u16::try_from(count)?)?;
-    let ensemble = Ensemble::prepare(workspace, folder.path(), &setup, scenario.servers, &places)?;
+    let ensemble = Ensemble::prepare(workspace, folder, &setup, scenario.servers, &places)?;
     let mut servers = Servers { ensemble, disks };
     let mut play = || {
         match count {
@@ -117,9 +112,13 @@ struct Servers {
 }
 
 impl Servers {
+    fn until<T>(&self, what: &str, mut attempt: impl FnMut() -> Option<T>) -> Result<T> {
+        self.ensemble.until(what, PATIENCE, || attempt().context("not yet"))
+    }
+
     /// Opens a session as soon as the server accepts one.
     fn session(&self, index: usize) -> Result<Session> {
-        until("a session is opened", || self.try_session(index))
+        self.until("a session is opened", || self.try_session(index))
     }
 
     fn try_session(&self, index: usize) -> Option<Session> {
@@ -129,7 +128,7 @@ impl Servers {
     /// Waits until a new client of the server gets this result for a create.
     fn until_create_gives(&self, index: usize, err: i32) -> Result<()> {
         let create = Op::create_as("/probe", [], zebu_testkit::client::Mode::EphemeralSequential);
-        until(&format!("a create on server {} gives {err}", index + 1), || {
+        self.until(&format!("a create on server {} gives {err}", index + 1), || {
             let mut session = self.try_session(index)?;
             let (reply, _) = session.call(&create).ok()?;
             session.close().ok().filter(|()| reply.err == err)
@@ -142,7 +141,7 @@ impl Servers {
     }
 
     fn until_logged(&self, index: usize, text: &str) -> Result<()> {
-        until(text, || (self.count_in_log(index, text) > 0).then_some(()))
+        self.until(text, || (self.count_in_log(index, text) > 0).then_some(()))
     }
 
     fn check_alive(&mut self, index: usize) -> Result<()> {
@@ -154,17 +153,6 @@ impl Servers {
     fn kill(&mut self, index: usize) -> Result<()> {
         self.check_alive(index)?;
         self.ensemble.member(index).kill()
-    }
-}
-
-fn until<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) -> Result<T> {
-    let began = Instant::now();
-    loop {
-        if let Some(result) = attempt() {
-            return Ok(result);
-        }
-        ensure!(began.elapsed() < PATIENCE, "waited in vain until {what}");
-        thread::sleep(Duration::from_millis(50));
     }
 }
 

@@ -8,8 +8,7 @@ mod large_session;
 mod restore;
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,20 +20,17 @@ use crate::harness::context::{Context, Tally};
 use differences::Known;
 use zebu_testkit::client::{Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Role, Setup};
+use zebu_testkit::http::Request;
 use zebu_testkit::java::JavaVersion;
-use zebu_testkit::ports;
 use zebu_testkit::process;
 use zebu_testkit::server::{Product, Server, ServerConfig};
+use zebu_testkit::{ports, superuser};
 
 const JAVA: Product = Product::Java(JavaVersion::Maven39);
-/// Response timeout. A Java server's first response is slow, because it has to initialize its JSON library.
-const ANSWERS_WITHIN: Duration = Duration::from_secs(20);
 /// Time limit for an ensemble to start serving clients.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 /// Time limit for the members of an ensemble to stop.
 const STOPS_WITHIN: Duration = Duration::from_secs(20);
-/// Digest of `super:secret`.
-pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
 
 /// `zoo.cfg` lines used for both zebu and Java ZooKeeper.
 const LINES: [&str; 4] = [
@@ -113,7 +109,7 @@ fn standalone(context: &Context, known: &mut Known) -> Result<Tally> {
         let admin = ports::free_port()?;
         let mut config = ServerConfig::new()?
             .line(format!("admin.serverPort={admin}"))
-            .line(format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"));
+            .line(superuser::SETTING);
         config.lines.extend(LINES.map(str::to_owned));
         let server = Server::start(context.workspace(), product, folder.path(), &config)?;
         let _session = scenario(server.address())?;
@@ -291,53 +287,25 @@ fn answers_of(context: &Context, role: &str, admin: SocketAddr, clients: SocketA
 
 /// Sends an HTTP request and summarizes the response.
 fn ask(address: SocketAddr, line: &str, authorization: &str, content: &str) -> Result<Answer> {
-    let (head, content) = exchange(address, line, authorization, content.as_bytes())?;
-    Ok(describe(&head, &content))
+    let request = Request::new(address, line).header("authorization", authorization);
+    let response = request.body(content).try_send()?;
+    let mut lines = describe(&response.body);
+    lines.insert(format!("status {}", response.status));
+    for name in ["content-type", "allow"] {
+        lines.extend(
+            response
+                .header(name)
+                .map(|value| format!("{name}: {}", value.to_ascii_lowercase())),
+        );
+    }
+    for name in ["last_zxid", "snapshot_size"] {
+        lines.extend(response.header(name).map(|_| format!("{name}: *")));
+    }
+    Ok(lines)
 }
 
-/// Sends an HTTP request and returns the response's head and body.
-pub(crate) fn exchange(
-    address: SocketAddr,
-    line: &str,
-    authorization: &str,
-    content: &[u8],
-) -> Result<(String, Vec<u8>)> {
-    let mut socket = TcpStream::connect(address)?;
-    socket.set_read_timeout(Some(ANSWERS_WITHIN))?;
-    // Use HTTP/1.0 for GET to avoid chunked responses. Use HTTP/1.1 for PUT and DELETE, because Jetty returns a
-    // different status for them under HTTP/1.0.
-    let version = if line.starts_with("GET") { "1.0" } else { "1.1" };
-    let mut request = format!("{line} HTTP/{version}\r\nHost: {address}\r\nConnection: close\r\n");
-    if !authorization.is_empty() {
-        request += &format!("Authorization: {authorization}\r\n");
-    }
-    if !content.is_empty() {
-        request += &format!("Content-Length: {}\r\n", content.len());
-    }
-    socket.write_all(format!("{request}\r\n").as_bytes())?;
-    socket.write_all(content)?;
-    let mut response = Vec::new();
-    socket
-        .read_to_end(&mut response)
-        .with_context(|| format!("no answer to {line}"))?;
-    let end = response.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-    let end = end.with_context(|| format!("no response to {line}"))?;
-    let head = String::from_utf8_lossy(&response[..end]).into_owned();
-    ensure!(head.starts_with("HTTP/1."), "{line}: {head}");
-    Ok((head, response.split_off(end + 4)))
-}
-
-fn describe(head: &str, content: &[u8]) -> Answer {
+fn describe(content: &[u8]) -> Answer {
     let mut lines = Answer::new();
-    lines.insert(format!("status {}", &head[9..12]));
-    for field in head.lines().skip(1) {
-        let (name, value) = field.split_once(':').unwrap_or((field, ""));
-        match name.to_ascii_lowercase().as_str() {
-            name @ ("content-type" | "allow") => lines.insert(format!("{name}: {}", value.trim().to_ascii_lowercase())),
-            name @ ("last_zxid" | "snapshot_size") => lines.insert(format!("{name}: *")),
-            _ => false,
-        };
-    }
     match serde_json::from_slice(content) {
         Ok(document) => describe_json("", &document, &mut lines),
         Err(_) if content.starts_with(b"ZKSN") => {
@@ -426,17 +394,9 @@ mod tests {
 
     #[test]
     fn answers_are_described_without_their_data() {
-        let head = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nDate: now";
         let content = br#"{"a": {"/x": [1, 2], "17": 1.5}, "none": [], "command": "ruok", "error": null}"#;
-        let lines: Vec<_> = describe(head, content).into_iter().collect();
-        let expected = [
-            ".a.* decimal",
-            ".a.*[] number",
-            ".command ruok",
-            ".error null",
-            "content-type: application/json",
-            "status 200",
-        ];
+        let lines: Vec<_> = describe(content).into_iter().collect();
+        let expected = [".a.* decimal", ".a.*[] number", ".command ruok", ".error null"];
         assert_eq!(lines, expected);
         let keys = keys_of_word("mntr", "zk_a\t1\nzk_b\t0.5\n");
         assert_eq!(keys.into_iter().collect::<Vec<_>>(), ["zk_a", "zk_b"]);

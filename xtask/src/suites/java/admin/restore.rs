@@ -9,12 +9,14 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
-use super::{SERVES_WITHIN, SUPER_DIGEST, exchange, large_session};
+use super::{SERVES_WITHIN, large_session};
 use crate::harness::context::{Context, Tally};
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::http::Request;
 use zebu_testkit::java::{JavaOptions, JavaVersion};
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 use zebu_testkit::tree::{self, Tree};
 use zebu_testkit::{ports, process};
 
@@ -25,7 +27,6 @@ const PROGRAMS: [Product; 3] = [
     Product::Zebu,
 ];
 const LEADER: usize = 2;
-const SUPER: &str = "digest super:secret";
 const TIMEOUT_MS: i32 = 30_000;
 /// Node TTL in milliseconds. Long enough to outlast the test.
 const TTL_MS: i64 = 3_600_000;
@@ -43,7 +44,7 @@ pub(super) fn run(context: &Context) -> Result<Tally> {
                 "admin.enableServer=true".to_owned(),
                 "admin.serverAddress=127.0.0.1".to_owned(),
                 format!("admin.serverPort={port}"),
-                format!("DigestAuthenticationProvider.superDigest={SUPER_DIGEST}"),
+                superuser::SETTING.to_owned(),
             ],
         )]
         .into(),
@@ -63,13 +64,14 @@ pub(super) fn run(context: &Context) -> Result<Tally> {
     fill(&mut session)?;
     let wanted = tree::read(clients[LEADER])?;
     let admin = ports::loopback(port);
-    let (head, snapshot) = exchange(admin, "GET /commands/snapshot", SUPER, b"")?;
-    ensure!(head.contains("200 OK"), "no snapshot: {head}");
+    let request = |line| Request::new(admin, line).by_superuser();
+    let snapshot = request("GET /commands/snapshot").try_send()?.success()?.body;
     change(&mut session)?;
-    let (head, answer) = exchange(admin, "POST /commands/restore", SUPER, &snapshot)?;
-    let text = String::from_utf8_lossy(&answer);
-    ensure!(head.contains("200 OK"), "the snapshot is not restored: {head} {text}");
-    let counts: Value = serde_json::from_slice(&answer)?;
+    let answer = request("POST /commands/restore")
+        .body(&snapshot)
+        .try_send()?
+        .success()?;
+    let counts: Value = serde_json::from_slice(&answer.body)?;
     context.say(&format!("restored: {counts}"));
 
     // The session lives, so its node and the parent are still there.

@@ -11,11 +11,8 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail, ensure};
 
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session, Ticket, code};
+use zebu_testkit::superuser;
 
-/// The superuser's name and password.
-pub(crate) const SUPER: &str = "super:hop";
-/// The server's `superDigest` setting for [`SUPER`]. The format is `name:base64(sha1(name:password))`.
-pub(crate) const SUPER_DIGEST: &str = "super:elebGLi7JBvptHV9uUZywusZDE0=";
 /// An ordinary user's id, as it appears in ACLs.
 const BOB: &str = "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=";
 const BOB_CREDENTIALS: &str = "bob:secret";
@@ -205,7 +202,7 @@ impl Load {
 /// Opens a session that has all permissions and is also authenticated as the user bob.
 fn connect(address: SocketAddr, timeout_ms: i32) -> io::Result<Session> {
     let mut session = Session::open(address, timeout_ms)?;
-    for credentials in [SUPER, BOB_CREDENTIALS] {
+    for credentials in [superuser::LOGIN, BOB_CREDENTIALS] {
         session.must(&Op::Auth {
             scheme: "digest".to_owned(),
             credentials: credentials.to_owned(),

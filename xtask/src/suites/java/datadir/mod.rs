@@ -32,7 +32,8 @@ use zebu_testkit::server::{Product, Server, ServerConfig};
 use crate::harness::dump::{self, Dump, Loader, copy_folder};
 use crate::harness::log_file;
 use crate::harness::parallel::side_by_side;
-use load::{Lists, Load, SUPER_DIGEST};
+use load::{Lists, Load};
+use zebu_testkit::superuser;
 
 const Z: Product = Product::Zebu;
 const J38: Product = Product::Java(JavaVersion::Debian38);
@@ -146,7 +147,7 @@ const UNFINISHED: &str = "zebu-tmp.";
 pub fn run(context: &Context) -> Result<Tally> {
     let loader = Loader::build(context)?;
     let tallies = side_by_side(CHAINS.len(), CHAINS, |_, chain| judge(context, &loader, chain));
-    Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
+    Ok(tallies.into_iter().sum())
 }
 
 /// Runs one test case, and checks the data that each server served and stored. Counts the passed and failed checks.
@@ -231,7 +232,7 @@ impl Journey {
             config = config.line(format!("dataLogDir={}", dir.join("log").display()));
         }
         config = config
-            .property("zookeeper.DigestAuthenticationProvider.superDigest", SUPER_DIGEST)
+            .property("zookeeper.DigestAuthenticationProvider.superDigest", superuser::DIGEST)
             .property("zookeeper.extendedTypesEnabled", "true")
             .property("znode.container.checkIntervalMs", "300");
         for (name, value) in chain.properties {

@@ -108,7 +108,7 @@ impl<'a> Lane<'a> {
             Ok(recorded) => recorded,
             Err(error) => {
                 self.context.announce(&format!("{name}: cannot be recorded: {error:#}"));
-                return Tally { passed: 0, failed: 1 };
+                return Tally::of(false);
             }
         };
         let mut random = Random::new(plan.seed);

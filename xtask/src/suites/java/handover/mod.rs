@@ -33,22 +33,20 @@ mod walk;
 mod wire;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::thread;
 
-use anyhow::{Context as _, Result, anyhow, bail};
+use anyhow::{Context as _, Result, bail};
 use clap::Args;
 
 use crate::harness::context::{Context, Tally};
-use crate::harness::install::{self, Need};
-use crate::harness::report::{Heartbeat, Progress};
-use crate::suites::faults::chaos;
+use crate::harness::install::Need;
+use crate::harness::launch::Suite;
+use crate::harness::parallel::all_at_once;
 use lane::Lane;
 use record::Crash;
 use scenarios::{SCENARIOS, Scenario};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
-use zebu_testkit::workspace::Workspace;
 
 /// Number of tests (fixed scenarios or random crash sequences) that run in parallel.
 const LANES: usize = 2;
@@ -162,25 +160,20 @@ pub const NEEDS: &[Need] = &[
     Need::Strace,
 ];
 
-/// Runs `cargo xtask handover`: builds zebu, installs missing software and runs the checks. Returns `true` if all of
-/// them passed.
-///
-/// # Errors
-/// If the options name an unknown scenario or implementation, or the harness itself fails.
-pub fn command(workspace: &Workspace, options: &Options) -> Result<bool> {
+impl Suite for Options {
     const NAME: &str = "handover";
-    if !options.skip_build {
-        chaos::build(workspace)?;
+
+    fn needs(&self) -> Vec<Need> {
+        NEEDS.into()
     }
-    let progress = Progress::start(1, 1, NAME, "any server on what a crash of another left");
-    let heartbeat = Heartbeat::start(NAME, &progress);
-    let context = Context::new(workspace.clone(), NAME, progress.clone())?;
-    install::install(&context, &NEEDS.iter().copied().collect())?;
-    let tally = run(&context, options);
-    drop(heartbeat);
-    let tally = tally?;
-    progress.finish(&format!("{} passed, {} failed", tally.passed, tally.failed));
-    Ok(tally.failed == 0)
+
+    fn uses_build(&self) -> bool {
+        !self.skip_build
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        run(context, self)
+    }
 }
 
 /// Runs the checks that the options select.
@@ -272,12 +265,5 @@ fn in_lanes(context: &Context, count: u64, work: impl Fn(&mut Lane<'_>, u64) -> 
             tally = tally.plus(work(&mut lane, number));
         }
     };
-    let tallies = thread::scope(|scope| {
-        let lanes: Vec<_> = (0..LANES).map(|_| scope.spawn(lane)).collect();
-        let joined = lanes
-            .into_iter()
-            .map(|lane| lane.join().map_err(|_| anyhow!("a thread panicked"))?);
-        joined.collect::<Result<Vec<Tally>>>()
-    })?;
-    Ok(tallies.into_iter().fold(Tally::default(), Tally::plus))
+    Ok(all_at_once(0..LANES, |_| lane())?.into_iter().sum())
 }

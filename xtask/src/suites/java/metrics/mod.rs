@@ -9,7 +9,6 @@ mod prometheus;
 mod shipped;
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -22,14 +21,13 @@ use self::prometheus::Prometheus;
 use crate::harness::context::{Context, Tally};
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
+use zebu_testkit::http;
 use zebu_testkit::ports;
 use zebu_testkit::process::four_letter_word;
 use zebu_testkit::server::Product;
 
 /// Time limit for the ensemble to start serving clients.
 const READY_WITHIN: Duration = Duration::from_secs(30);
-/// Time limit for a response from the metrics port.
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// Number of connections to open: enough to trigger the "too many connections" alert, whose threshold is 50.
 const CONNECTIONS: usize = 55;
 /// Exit code of `promtool` when it can parse the metrics page but has warnings about metric names.
@@ -62,7 +60,7 @@ pub fn run(context: &Context) -> Result<Tally> {
     };
     let mut names = Names::read(&files)?;
     for (index, role) in [(leader, Role::Leader), (follower, Role::Follower)] {
-        let page = get(pages[index], "/metrics")?;
+        let page = http::page(pages[index], "/metrics")?;
         checks.note("promtool", lint(folder.path(), &page, &names));
         checks.note("names on the page", names.compare_page(role, &page));
         let mntr = four_letter_word(clients[index], "mntr")?;
@@ -178,21 +176,6 @@ impl Checks<'_> {
             }
         }
     }
-}
-
-/// Fetches a page over HTTP and returns its body. HTTP/1.0 keeps long answers from coming in chunks.
-fn get(address: SocketAddr, target: &str) -> Result<String> {
-    let mut socket = TcpStream::connect(address).with_context(|| format!("{address} does not listen"))?;
-    socket.set_read_timeout(Some(ANSWER_WITHIN))?;
-    write!(
-        socket,
-        "GET {target} HTTP/1.0\r\nHost: {address}\r\nConnection: close\r\n\r\n"
-    )?;
-    let mut response = String::new();
-    socket.read_to_string(&mut response)?;
-    let (head, content) = response.split_once("\r\n\r\n").context("no HTTP response")?;
-    ensure!(head.split(' ').nth(1) == Some("200"), "{target}: {response}");
-    Ok(content.to_owned())
 }
 
 /// Runs `promtool` on the metrics page. Fails on a parse error or a warning, except for warnings about metric names

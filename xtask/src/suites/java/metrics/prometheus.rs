@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, bail};
 use serde::Deserialize;
 
+use zebu_testkit::http;
 use zebu_testkit::ports;
 use zebu_testkit::process::Process;
 
@@ -91,7 +92,7 @@ impl Prometheus {
             .arg(format!("--storage.tsdb.path={}", folder.join("prometheus").display()))
             .arg(format!("--web.listen-address={address}"));
         let mut process = Process::spawn("prometheus", &mut command, &folder.join("prometheus.log"))?;
-        process.wait_until(WITHIN, || super::get(address, "/-/ready").is_ok())?;
+        process.wait_until(WITHIN, || http::page(address, "/-/ready").is_ok())?;
         Ok(Self {
             address,
             _process: process,
@@ -99,7 +100,7 @@ impl Prometheus {
     }
 
     fn ask<T: for<'a> Deserialize<'a>>(&self, what: &str) -> Result<T> {
-        let reply = super::get(self.address, &format!("/api/v1/{what}"))?;
+        let reply = http::page(self.address, &format!("/api/v1/{what}"))?;
         let reply: Reply<T> = serde_json::from_str(&reply).with_context(|| format!("{what}: {reply}"))?;
         Ok(reply.data)
     }

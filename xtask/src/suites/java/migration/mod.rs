@@ -26,11 +26,13 @@ mod ways;
 use std::path::{Path, PathBuf};
 use std::thread;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::harness::context::{Context, Tally};
 use crate::harness::dump::Loader;
+use crate::harness::install::Need;
+use crate::harness::launch::{self, Suite};
 use crate::harness::parallel::side_by_side;
 use crate::harness::protection::{Protection, Sasl};
 use zebu_testkit::java::JavaVersion;
@@ -53,10 +55,10 @@ pub struct Options {
     seed: u64,
     /// Instead of the parts: upgrade ensembles with TLS and SASL from this older zebu, one server at a time
     #[arg(long, value_name = "BINARY", conflicts_with = "what")]
-    pub(crate) upgrade_from: Option<PathBuf>,
+    upgrade_from: Option<PathBuf>,
     /// The zebu to upgrade to (default: a release build of this workspace)
     #[arg(long, value_name = "BINARY", requires = "upgrade_from")]
-    pub(crate) upgrade_to: Option<PathBuf>,
+    upgrade_to: Option<PathBuf>,
 }
 
 /// A part of `cargo xtask migrate`.
@@ -74,11 +76,35 @@ enum What {
     Control,
 }
 
-/// Runs `cargo xtask migrate`.
-///
-/// # Errors
-/// When a release is unknown, or the test harness itself fails.
-pub fn run(context: &Context, options: &Options) -> Result<Tally> {
+/// Every Java release.
+const NEEDS: &[Need] = &[
+    Need::Java,
+    Need::DebianZooKeeper,
+    Need::MavenZooKeeper,
+    Need::MavenZooKeeper38,
+];
+
+impl Suite for Options {
+    const NAME: &str = "migrate";
+
+    fn needs(&self) -> Vec<Need> {
+        self.upgrade_from.as_ref().map_or(NEEDS, |_| &[]).into()
+    }
+
+    fn uses_build(&self) -> bool {
+        self.upgrade_to.is_none()
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        let new = self.upgrade_to.clone().unwrap_or(context.workspace().zebu_binary());
+        match &self.upgrade_from {
+            Some(old) => upgrade(context, old, &new),
+            None => run(context, self),
+        }
+    }
+}
+
+fn run(context: &Context, options: &Options) -> Result<Tally> {
     let versions = versions(&options.java)?;
     let is_wanted = |what| options.what.is_empty() || options.what.contains(&what);
     let loader = Loader::build(context)?;
@@ -117,17 +143,14 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
 }
 
 /// Runs `cargo xtask migrate --upgrade-from`.
-///
-/// # Errors
-/// When a binary does not exist.
-pub(crate) fn upgrade(context: &Context, old: &Path, new: &Path) -> Result<Tally> {
+fn upgrade(context: &Context, old: &Path, new: &Path) -> Result<Tally> {
     let find = |path: &Path| {
         path.canonicalize()
             .with_context(|| format!("cannot find {}", path.display()))
     };
     let binaries = [find(old)?, find(new)?];
     let run = |case: &upgrade::Case| run_case(context, &case.name(), |dir| case.run(context, &binaries, dir));
-    Ok(upgrade::CASES.iter().map(run).fold(Tally::default(), Tally::plus))
+    Ok(upgrade::CASES.iter().map(run).sum())
 }
 
 /// The `migration` step: tests two mixed zebu/Java ensembles, killing each server once.
@@ -240,29 +263,16 @@ fn run_parts(context: &Context, parts: &[Part<'_>]) -> Tally {
     let tallies = side_by_side((processors / PROCESSORS).max(1), parts, |_, (name, run)| {
         run_case(context, name, run)
     });
-    tallies.into_iter().fold(Tally::default(), Tally::plus)
+    tallies.into_iter().sum()
 }
 
-/// Runs one test case in a temporary folder and counts it as passed or failed. It passes if `run` returns an empty list
-/// of problems. After a failure, the folder is kept for inspection.
+/// Runs one test case, which passes if `run` returns an empty list of problems.
 fn run_case(context: &Context, name: &str, run: impl FnOnce(&Path) -> Result<Vec<String>>) -> Tally {
-    let dir = match tempfile::tempdir() {
-        Ok(dir) => dir,
-        Err(error) => {
-            context.announce(&format!("{name}: no temporary folder: {error}"));
-            return Tally { passed: 0, failed: 1 };
-        }
-    };
-    let faults = run(dir.path()).unwrap_or_else(|error| vec![format!("{error:#}")]);
-    for fault in &faults {
-        context.announce(&format!("{name}: {fault}"));
-    }
-    if faults.is_empty() {
-        context.announce(&format!("{name}: as it must be"));
-        return Tally::ONE_PASSED;
-    }
-    context.announce(&format!("{name}: kept in {}", dir.keep().display()));
-    Tally { passed: 0, failed: 1 }
+    launch::case(context, name, |dir| {
+        let faults = run(dir)?;
+        ensure!(faults.is_empty(), "{}", faults.join("\n"));
+        Ok("as it must be".to_owned())
+    })
 }
 
 fn versions(names: &[String]) -> Result<Vec<JavaVersion>> {

@@ -4,8 +4,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
@@ -20,7 +19,6 @@ use zebu_testkit::server::Product;
 use zebu_testkit::tree;
 
 const STOP_WITHIN: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(20);
 /// Number of requests that clients must complete before the next server is restarted.
 const REQUESTS: u64 = 300;
 /// Each server has its own key store in its working directory.
@@ -131,14 +129,12 @@ impl Case {
 /// without a restart.
 fn reunite(ensemble: &Ensemble, authority: &Authority) -> Result<()> {
     const REMEDY: &str = "give that server a certificate with its name";
-    let (members, deadline) = (ensemble.members(), Instant::now() + SERVES_WITHIN);
-    while !members.iter().any(|member| member.log_tail(1000).contains(REMEDY)) {
-        ensure!(
-            Instant::now() < deadline,
-            "no log says why the first server is left out"
-        );
-        thread::sleep(POLL);
-    }
+    let members = ensemble.members();
+    ensemble.until("a log says why the first server is left out", SERVES_WITHIN, || {
+        let names_remedy = members.iter().any(|member| member.log_tail(1000).contains(REMEDY));
+        ensure!(names_remedy, "none does");
+        Ok(())
+    })?;
     ensure!(
         !members[0].role().serves(),
         "a certificate for another name was accepted"

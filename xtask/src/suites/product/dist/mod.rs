@@ -9,12 +9,24 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 
 use crate::harness::context::{Context, Tally};
-use crate::harness::install;
+use crate::harness::install::{self, Need};
 use crate::tasks::dist::release::GLIBC_MINOR;
-use crate::tasks::dist::{Arch, Binary, Kind, Programs, cross, files, tools};
+use crate::tasks::dist::{Arch, Binary, Kind, Programs, cross, files, or_all, tools};
 
 const KINDS: [Kind; 4] = [Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Wheel];
 const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
+
+/// What [`step`] needs.
+pub const NEEDS: &[Need] = &[Need::PythonLinters, Need::Shellcheck, Need::Actionlint, Need::Packagers];
+
+/// Options of `cargo xtask dist-test`.
+#[derive(clap::Args)]
+pub struct Options {
+    /// What to test (default: everything)
+    parts: Vec<Part>,
+    #[command(flatten)]
+    programs: Programs,
+}
 
 /// A part of the suite.
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -42,10 +54,13 @@ pub fn step(context: &Context) -> Result<Tally> {
         arch: Vec::new(),
         zebu: vec![context.workspace().zebu_binary()],
     };
-    run(context, &[Part::Lint, Part::Unpacked], &programs)
+    let parts = vec![Part::Lint, Part::Unpacked];
+    run(context, &Options { parts, programs })
 }
 
-pub(crate) fn run(context: &Context, parts: &[Part], programs: &Programs) -> Result<Tally> {
+/// Runs `cargo xtask dist-test`. Its errors are those of [`step`].
+pub fn run(context: &Context, options: &Options) -> Result<Tally> {
+    let (parts, programs) = (or_all(&options.parts), &options.programs);
     let (trees, out) = (files::scratch(context)?, files::scratch(context)?);
     let out = out.path();
     let mut binaries = Vec::new();
@@ -99,7 +114,7 @@ pub(crate) fn run(context: &Context, parts: &[Part], programs: &Programs) -> Res
 }
 
 fn lint(context: &Context) -> Result<()> {
-    install::debian(context, &[("shellcheck", "shellcheck")])?;
+    install::install(context, &[Need::Shellcheck])?;
     let path = cross::path_with(install::pypi(context, &PYTHON)?)?;
     for line in [
         "shellcheck --external-sources $(grep -rlE '^(#!/|# shellcheck shell)' bin dist/deb dist/linux dist/tests)",
@@ -109,7 +124,7 @@ fn lint(context: &Context) -> Result<()> {
     ] {
         context.run(Command::new("sh").args(["-c", line]).env("PATH", &path))?;
     }
-    let actionlint = install::program(context, "actionlint", "actionlint=1.7.12")?;
+    let actionlint = install::ACTIONLINT.install(context)?;
     context
         .run(Command::new(actionlint).arg(".github/workflows/release.yml"))
         .map(drop)

@@ -33,7 +33,7 @@ impl<'a> System<'a> {
             "containers with systemd need root"
         );
         install::debian(context, &["podman", "runc", "mmdebstrap"].map(|name| (name, name)))?;
-        install::install(context, &[Need::Java, Need::DebianZooKeeper].into())?;
+        install::install(context, &[Need::Java, Need::DebianZooKeeper])?;
         let native = binaries
             .iter()
             .find(|binary| binary.arch == Arch::HOST)

@@ -22,8 +22,9 @@ use super::case::{Case, Condition, Fault, Role};
 use super::client::{Client, Fate, LOOK, Schedule};
 use super::rule::{Group, Outcome};
 use super::{LONG_LINK, SLOW_DISK};
+use crate::harness::parallel::all_at_once;
 use crate::suites::faults::leaders::SUITE;
-use crate::suites::faults::leaders::servers::{PATIENCE, SESSION_MS, Servers, VOTERS, side_by_side, until};
+use crate::suites::faults::leaders::servers::{PATIENCE, SESSION_MS, Servers, VOTERS};
 
 /// Numbers of idle and of busy clients, for each server and each kind of session.
 const IDLE: u32 = 4;
@@ -146,7 +147,7 @@ impl Lane {
         let (groups, clients): (Vec<_>, Vec<_>) = self.clients(leader, victim).into_iter().unzip();
         let schedule = &Schedule::default();
         let (leader, fates) = thread::scope(|scope| {
-            let living = scope.spawn(|| side_by_side(clients, |client| client.live(schedule)));
+            let living = scope.spawn(|| all_at_once(clients, |client| client.live(schedule)));
             while schedule.ready.load(Ordering::Relaxed) < groups.len() {
                 thread::sleep(Duration::from_millis(20));
             }
@@ -243,7 +244,7 @@ impl Lane {
 
     /// Asks the leader for its epoch, which is quicker than a write over a long link.
     fn epoch(&self, leader: usize) -> Result<i64> {
-        until("the leader names its zxid", || {
+        self.servers.until("the leader names its zxid", || {
             let answer = four_letter_word(self.servers.clients[leader], "srvr")?;
             let zxid = answer.lines().find_map(|line| line.strip_prefix("Zxid: 0x"));
             Ok(i64::from_str_radix(zxid.with_context(|| answer.clone())?, 16)? >> 32)

@@ -22,9 +22,10 @@ use zebu_testkit::workspace::Workspace;
 use self::case::{CONDITIONS, Case};
 use self::lane::{Lane, Site};
 use self::rule::{Harm, Outcome};
-use super::servers::{VOTERS, side_by_side};
+use super::servers::VOTERS;
 use super::{Options, SUITE};
 use crate::harness::context::Context;
+use crate::harness::parallel::all_at_once;
 
 /// The short form: each fault and each role, under four of the conditions.
 pub(super) const SHORT_FORM: &str = "plain/pause/leader/4,plain/cut/follower/1,slow-disks/kill/follower/1,\
@@ -62,8 +63,8 @@ pub(super) fn run(workspace: &Workspace, options: &Options, network: &mut Networ
         settings: &options.setting,
     };
     // No case begins while JVMs start, which takes all cores.
-    let pairs = side_by_side(plans.iter().enumerate(), |(number, cases)| {
-        side_by_side(PRODUCTS.into_iter().enumerate(), |(side, product)| {
+    let pairs = all_at_once(plans.iter().enumerate(), |(number, cases)| {
+        all_at_once(PRODUCTS.into_iter().enumerate(), |(side, product)| {
             let (condition, first_host) = (cases[0].condition, (number * PRODUCTS.len() + side) * VOTERS);
             Lane::start(site, condition, product, first_host)
                 .and_then(|mut lane| lane.check_condition().map(|()| lane))
@@ -75,7 +76,7 @@ pub(super) fn run(workspace: &Workspace, options: &Options, network: &mut Networ
         "{:32} {:>5} {:>8} {:>7} {:>5} {:>7}",
         "case", "lost", "excused", "expired", "lost", "expired"
     );
-    let worse = side_by_side(pairs.into_iter().zip(&plans), |(mut pair, cases)| {
+    let worse = all_at_once(pairs.into_iter().zip(&plans), |(mut pair, cases)| {
         let mut worse = Vec::new();
         for case in cases {
             if !compare(site, &mut pair, case, options.runs)? {
@@ -123,7 +124,7 @@ fn select(patterns: &[String]) -> Result<Vec<Vec<Case>>> {
 /// both products are equal. The row shows a difference that did not stay.
 fn compare(site: &Site<'_>, pair: &mut [Lane], case: &Case, runs_max: u32) -> Result<bool> {
     let mut play = || -> Result<[Outcome; 2]> {
-        let outcomes = side_by_side(pair.iter_mut().zip(PRODUCTS), |(lane, product)| {
+        let outcomes = all_at_once(pair.iter_mut().zip(PRODUCTS), |(lane, product)| {
             lane.play(site, case)
                 .with_context(|| format!("{case} with {}", product.name()))
         })?;

@@ -11,7 +11,6 @@ use super::list::{self, Entries, Entry, List};
 use super::{Case, FOUNDERS, MEMBERS};
 use crate::harness::context::Context;
 use crate::harness::dump::{self, Loader};
-use crate::suites::java::datadir::load::SUPER;
 use crate::suites::java::migration::agreement::{self, Digests};
 use crate::suites::java::migration::figures::Span;
 use crate::suites::java::migration::logs;
@@ -23,6 +22,7 @@ use zebu_testkit::load::{Load, Progress};
 use zebu_testkit::process;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
@@ -368,17 +368,11 @@ impl<'a> Course<'a> {
     /// Waits until all members agree on a new server list that contains the `expected` servers. Checks both the copy on
     /// each member's disk and the copy that clients read.
     fn agree(&mut self, expected: &Entries, within: Duration) -> Result<()> {
-        let deadline = Instant::now() + within;
-        loop {
-            match self.agreed(expected) {
-                Ok(list) => {
-                    self.list = Some(list);
-                    return Ok(());
-                }
-                Err(error) => ensure!(Instant::now() < deadline, "after {within:?}: {error:#}"),
-            }
-            thread::sleep(POLL);
-        }
+        self.list = Some(
+            self.ensemble
+                .until("all agree on the list", within, || self.agreed(expected))?,
+        );
+        Ok(())
     }
 
     fn agreed(&self, expected: &Entries) -> Result<List> {
@@ -432,15 +426,15 @@ impl<'a> Course<'a> {
     }
 
     fn await_vote(&self, sid: u8, has_vote: bool) -> Result<()> {
-        let deadline = Instant::now() + SERVES_WITHIN;
-        loop {
-            let found = self.member(sid)?.role();
-            if found.serves() && has_vote == (found != Role::Observer) {
-                return Ok(());
-            }
-            ensure!(Instant::now() < deadline, "server {sid} is {found:?}");
-            thread::sleep(POLL);
-        }
+        self.ensemble
+            .until(&format!("server {sid} has its new role"), SERVES_WITHIN, || {
+                let found = self.member(sid)?.role();
+                ensure!(
+                    found.serves() && has_vote == (found != Role::Observer),
+                    "it is {found:?}"
+                );
+                Ok(())
+            })
     }
 
     /// Reports the effect of each change on clients.
@@ -460,10 +454,7 @@ impl<'a> Course<'a> {
 /// Sends a reconfiguration request as the administrator. Returns the error code and the reply.
 fn ask(address: SocketAddr, op: &Op) -> Result<(i32, Answer)> {
     let mut session = Session::open_within(address, SESSION_MS, PATIENCE)?;
-    session.must(&Op::Auth {
-        scheme: "digest".to_owned(),
-        credentials: SUPER.to_owned(),
-    })?;
+    session.must(&superuser::auth())?;
     let (reply, answer) = session.call(op)?;
     // Ignore errors, because closing fails only if the connection is already closed.
     let _ = session.close();

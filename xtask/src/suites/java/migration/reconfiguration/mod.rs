@@ -20,11 +20,13 @@ use clap::{Args, ValueEnum};
 use super::{run_case, versions};
 use crate::harness::context::{Context, Tally};
 use crate::harness::dump::Loader;
-use crate::suites::java::datadir::load::SUPER_DIGEST;
+use crate::harness::install::Need;
+use crate::harness::launch::Suite;
 use course::Course;
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 
 /// Number of members at the start. The last of them is the first leader.
 const FOUNDERS: usize = 3;
@@ -76,11 +78,19 @@ struct Case {
     crashes: bool,
 }
 
-/// Runs `cargo xtask reconfig`.
-///
-/// # Errors
-/// When a release is unknown, or the test harness itself fails.
-pub fn run(context: &Context, options: &Options) -> Result<Tally> {
+impl Suite for Options {
+    const NAME: &str = "reconfig";
+
+    fn needs(&self) -> Vec<Need> {
+        super::NEEDS.into()
+    }
+
+    fn run(&self, context: &Context) -> Result<Tally> {
+        run(context, self)
+    }
+}
+
+fn run(context: &Context, options: &Options) -> Result<Tally> {
     let is_wanted = |what| options.what.is_empty() || options.what.contains(&what);
     let zebu = Product::Zebu;
     let alone = |program| vec![[program; MEMBERS]];
@@ -187,7 +197,7 @@ fn setup() -> Setup {
     setup.sync_limit_ticks = 40;
     let digest = (
         "zookeeper.DigestAuthenticationProvider.superDigest".to_owned(),
-        SUPER_DIGEST.to_owned(),
+        superuser::DIGEST.to_owned(),
     );
     setup.java.properties.push(digest);
     setup

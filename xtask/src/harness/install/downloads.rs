@@ -1,0 +1,170 @@
+//! Libraries that are downloaded into the target folder, and where suites find them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result};
+use zebu_testkit::java::JavaVersion;
+use zebu_testkit::workspace::Workspace;
+
+use crate::harness::context::Context;
+
+/// The accessibility checker's npm package. The version is pinned because newer releases may report more problems.
+const CHECKER: &str = "axe-core@4.14.1";
+
+/// Returns the folder with Curator, the tests of the Java clients and their dependencies.
+pub(crate) fn java_client_libraries(workspace: &Workspace) -> PathBuf {
+    workspace.interop_target("java-clients").join("libraries")
+}
+
+pub(super) fn install_maven_libraries(context: &Context, version: JavaVersion) -> Result<()> {
+    let folder = version.maven_folder(context.workspace());
+    let what = format!("Java ZooKeeper {}", version.number());
+    copy_from_maven(context, &what, "maven", &folder, version)
+}
+
+/// Copies the libraries listed in `interop/<suite>/pom.xml` into a folder. The folder has a temporary name until the
+/// copy is complete, so an interrupted download is not mistaken for a complete one.
+pub(super) fn copy_from_maven(
+    context: &Context,
+    what: &str,
+    suite: &str,
+    folder: &Path,
+    version: JavaVersion,
+) -> Result<()> {
+    let part = folder.with_extension("part");
+    context.announce(&format!("{what} from Maven, into {}", folder.display()));
+    if part.exists() {
+        fs::remove_dir_all(&part).with_context(|| format!("cannot remove {}", part.display()))?;
+    }
+    let pom = context.workspace().interop_source(suite).join("pom.xml");
+    context.run(
+        Command::new("mvn")
+            .args(["--batch-mode", "--no-transfer-progress", "--file"])
+            .arg(pom)
+            .arg("org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies")
+            .args([
+                "-DincludeScope=runtime".to_owned(),
+                format!("-Dzookeeper.version={}", version.number()),
+                format!("-DoutputDirectory={}", part.display()),
+            ]),
+    )?;
+    fs::rename(&part, folder).with_context(|| format!("cannot rename {}", part.display()))
+}
+
+/// Returns whether the Python environment exists and is complete.
+pub(super) fn has_kazoo(workspace: &Workspace) -> bool {
+    let Ok(wanted) = fs::read(requirements(workspace)) else {
+        return false;
+    };
+    fs::read(installed_mark(workspace)).is_ok_and(|installed| installed == wanted)
+}
+
+/// Creates a Python environment with kazoo and its test dependencies, at the versions pinned in
+/// `interop/kazoo/requirements.txt`.
+pub(super) fn install_kazoo(context: &Context) -> Result<()> {
+    let workspace = context.workspace();
+    let venv = venv(workspace);
+    context.announce(&format!("kazoo and its libraries, into {}", venv.display()));
+    context.run(Command::new("python3").args(["-m", "venv", "--clear"]).arg(&venv))?;
+    let pip = ["-m", "pip", "install", "--disable-pip-version-check", "--requirement"];
+    context.run(Command::new(python(workspace)).args(pip).arg(requirements(workspace)))?;
+    fs::copy(requirements(workspace), installed_mark(workspace)).context("cannot mark the environment as whole")?;
+    Ok(())
+}
+
+fn venv(workspace: &Workspace) -> PathBuf {
+    workspace.interop_target("venv")
+}
+
+/// Returns the Python that has kazoo.
+pub(crate) fn python(workspace: &Workspace) -> PathBuf {
+    venv(workspace).join("bin/python")
+}
+
+fn requirements(workspace: &Workspace) -> PathBuf {
+    workspace.interop_source("kazoo").join("requirements.txt")
+}
+
+fn installed_mark(workspace: &Workspace) -> PathBuf {
+    venv(workspace).join("requirements.txt")
+}
+
+/// Downloads the accessibility checker. It is a single file without dependencies.
+pub(super) fn install_checker(context: &Context) -> Result<()> {
+    let folder = context.workspace().interop_target("console");
+    fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+    context.announce(&format!("{CHECKER} from npm, into {}", folder.display()));
+    let packed = context.run(
+        Command::new("npm")
+            .args(["pack", "--silent", CHECKER])
+            .current_dir(&folder),
+    )?;
+    let archive = packed.lines().last().context("npm has packed nothing")?;
+    let unpack = ["--strip-components=1", "-xzf", archive, "package/axe.min.js"];
+    context.run(Command::new("tar").args(unpack).current_dir(&folder))?;
+    Ok(())
+}
+
+pub(crate) fn checker(workspace: &Workspace) -> PathBuf {
+    workspace.interop_target("console").join("axe.min.js")
+}
+
+/// Returns the folder where [`install_c_library`] puts the C client's source.
+pub(crate) fn c_library(workspace: &Workspace) -> PathBuf {
+    workspace.interop_target("c-client").join("source")
+}
+
+/// Returns a `deb-src` line that lets apt find source packages for the installed Debian release.
+fn source_list(context: &Context) -> Result<String> {
+    let package = context.run(Command::new("apt-get").args(["download", "--print-uris", "zookeeper"]))?;
+    let server = package
+        .trim_start_matches('\'')
+        .split_once("/pool/")
+        .context("apt-get does not know zookeeper")?
+        .0;
+    let release = fs::read_to_string("/etc/os-release").context("cannot read the name of the Debian release")?;
+    let release = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
+    let release = release.context("the Debian release has no name")?;
+    let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
+    Ok(format!("deb-src [signed-by={keys}] {server} {release} main\n"))
+}
+
+/// Downloads Debian's ZooKeeper source package. Leaves the system's own package lists unchanged.
+pub(super) fn install_c_library(context: &Context) -> Result<()> {
+    let workspace = context.workspace();
+    let folder = workspace.interop_target("c-client");
+    let lists = folder.join("lists");
+    fs::create_dir_all(lists.join("partial")).with_context(|| format!("cannot make {}", lists.display()))?;
+    let sources = folder.join("sources");
+    fs::create_dir_all(&sources).with_context(|| format!("cannot make {}", sources.display()))?;
+    fs::write(sources.join("source.list"), source_list(context)?).context("cannot write a list for apt-get")?;
+
+    let apt_get = |action: &[&str]| {
+        let mut command = Command::new("apt-get");
+        command.args(["--quiet", "-o", "Dir::Etc::sourcelist=/dev/null"]);
+        for (option, value) in [
+            ("Dir::Etc::sourceparts", &sources),
+            ("Dir::State::lists", &lists),
+            ("Dir::Cache", &folder),
+        ] {
+            command.arg("-o").arg(format!("{option}={}", value.display()));
+        }
+        command.args(action).current_dir(&folder);
+        context.run(&mut command)
+    };
+    apt_get(&["update"])?;
+    apt_get(&["source", "--download-only", "zookeeper"])?;
+    let unpacked = folder.join("part");
+    if unpacked.exists() {
+        fs::remove_dir_all(&unpacked).with_context(|| format!("cannot remove {}", unpacked.display()))?;
+    }
+    let description = fs::read_dir(&folder)?.filter_map(Result::ok).map(|entry| entry.path());
+    let description = description
+        .filter(|path| path.extension().is_some_and(|extension| extension == "dsc"))
+        .max();
+    let description = description.context("apt-get has brought no description of the source package")?;
+    context.run(Command::new("dpkg-source").arg("-x").arg(description).arg(&unpacked))?;
+    fs::rename(&unpacked, c_library(workspace)).context("cannot rename the source of the C client")
+}

@@ -1,0 +1,288 @@
+//! What steps need besides the Rust toolchain: how each thing is recognized, and where it comes from.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use anyhow::Result;
+use zebu_testkit::ensemble::isolation;
+use zebu_testkit::java::JavaVersion;
+use zebu_testkit::workspace::Workspace;
+
+use super::{ACTIONLINT, HELM, LINTERS, MINIO, downloads, find, is_installed, pypi};
+use crate::harness::context::Context;
+
+/// The releases of [`Need::MavenZooKeeper`].
+const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven396];
+
+/// Software that a test step requires in addition to the Rust toolchain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Need {
+    /// The toolchain's formatter.
+    Rustfmt,
+    /// The toolchain's linter.
+    Clippy,
+    /// A JDK: `java` and `javac`.
+    Java,
+    /// Debian's Java ZooKeeper 3.8.0 with its libraries.
+    DebianZooKeeper,
+    /// The C client library with its headers, and a C compiler.
+    CClient,
+    /// The Go toolchain.
+    Go,
+    /// The `ss` tool, which lists sockets.
+    Iproute2,
+    /// Maven itself.
+    Maven,
+    /// The tested 3.9 releases of Java ZooKeeper and their libraries, downloaded from Maven.
+    MavenZooKeeper,
+    /// The newest Java ZooKeeper 3.8 and its libraries, downloaded from Maven.
+    MavenZooKeeper38,
+    /// The Java client and Curator test suites and their dependencies, from Maven.
+    JavaClientTests,
+    /// The `strace` tool, which records system calls.
+    Strace,
+    /// Python 3 with its standard library.
+    Python,
+    /// ruff and mypy, in a Python environment.
+    PythonLinters,
+    /// Python's kazoo with its test suite.
+    Kazoo,
+    /// Chromium, and an accessibility checker for web pages.
+    Browser,
+    /// The MIT Kerberos KDC with its tools.
+    Kdc,
+    /// The Prometheus server with `promtool`.
+    Prometheus,
+    /// OpenSSL and the C client's source code, needed for TLS clients.
+    SecureClients,
+    /// The linter of shell scripts.
+    Shellcheck,
+    /// The linter of GitHub's workflows.
+    Actionlint,
+    /// The programs that build Debian and RPM packages.
+    Packagers,
+    /// Helm.
+    Helm,
+    /// MinIO, a store with the interface of S3.
+    Minio,
+    /// The right to make network, mount and process namespaces.
+    Namespaces,
+    /// The right to make tunnel devices, by which links are delayed.
+    Tunnels,
+}
+
+impl Need {
+    /// Returns the name to show to users.
+    pub fn what(self) -> &'static str {
+        match self {
+            Self::Rustfmt => "rustfmt",
+            Self::Clippy => "clippy",
+            Self::Java => "a JDK",
+            Self::DebianZooKeeper => "Debian's ZooKeeper 3.8.0",
+            Self::CClient => "ZooKeeper's C client and a C compiler",
+            Self::SecureClients => "OpenSSL and Debian's source of the C client",
+            Self::Go => "Go",
+            Self::Iproute2 => "iproute2",
+            Self::Maven => "Maven",
+            Self::MavenZooKeeper => "Java ZooKeeper 3.9 from Maven",
+            Self::MavenZooKeeper38 => "the newest Java ZooKeeper 3.8 from Maven",
+            Self::JavaClientTests => "the tests of the Java client and of Curator",
+            Self::Strace => "strace, and the right to trace",
+            Self::Python => "Python 3",
+            Self::PythonLinters => "ruff and mypy",
+            Self::Kazoo => "Python's kazoo",
+            Self::Kdc => "MIT's Kerberos",
+            Self::Browser => "Chromium and axe-core",
+            Self::Prometheus => "Prometheus",
+            Self::Shellcheck => "shellcheck",
+            Self::Actionlint => "actionlint",
+            Self::Packagers => "dpkg-deb, rpmbuild and readelf",
+            Self::Helm => "Helm",
+            Self::Minio => "MinIO",
+            Self::Namespaces => "root or user namespaces, and unshare",
+            Self::Tunnels => "the right to write /dev/net/tun",
+        }
+    }
+
+    /// Returns the name, and what brings the thing.
+    pub(crate) fn advice(self) -> String {
+        match (self, self.packages()) {
+            (Self::Actionlint | Self::Helm | Self::Minio, _) => format!("{} (or micromamba, to fetch it)", self.what()),
+            (_, []) => self.what().to_owned(),
+            (_, packages) => format!("{} (Debian: {})", self.what(), packages.join(" ")),
+        }
+    }
+
+    /// Returns whether the requirement is installed.
+    pub fn is_present(self, workspace: &Workspace) -> bool {
+        match self {
+            Self::Rustfmt => answers("cargo", &["fmt", "--version"]),
+            Self::Clippy => answers("cargo", &["clippy", "--version"]),
+            Self::Java => answers("java", &["-version"]) && answers("javac", &["-version"]),
+            Self::DebianZooKeeper => ["zookeeper.jar", "slf4j-simple.jar"]
+                .iter()
+                .all(|jar| Path::new("/usr/share/java").join(jar).exists()),
+            Self::CClient => Path::new("/usr/include/zookeeper/zookeeper.h").exists() && answers("cc", &["--version"]),
+            Self::SecureClients => {
+                Path::new("/usr/include/openssl/ssl.h").exists()
+                    && answers("cc", &["--version"])
+                    && answers("openssl", &["version"])
+                    && downloads::c_library(workspace).exists()
+            }
+            Self::Go => answers("go", &["version"]),
+            Self::Iproute2 => answers("ss", &["--version"]),
+            Self::Maven => answers("mvn", &["--version"]),
+            Self::MavenZooKeeper => RELEASES_39
+                .iter()
+                .all(|version| version.maven_folder(workspace).exists()),
+            Self::MavenZooKeeper38 => JavaVersion::Maven38.maven_folder(workspace).exists(),
+            Self::JavaClientTests => downloads::java_client_libraries(workspace).exists(),
+            Self::Strace => answers("strace", &["true"]),
+            Self::Python => answers("python3", &["--version"]),
+            Self::PythonLinters => is_installed(workspace, LINTERS),
+            Self::Kazoo => downloads::has_kazoo(workspace),
+            Self::Browser => answers("chromium", &["--version"]) && downloads::checker(workspace).exists(),
+            Self::Kdc => ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"]
+                .iter()
+                .all(|program| Path::new(program).exists()),
+            Self::Prometheus => answers("prometheus", &["--version"]) && answers("promtool", &["--version"]),
+            Self::Shellcheck => find("shellcheck").is_some(),
+            Self::Actionlint => ACTIONLINT.is_present(workspace),
+            Self::Packagers => ["dpkg-deb", "rpmbuild", "readelf"]
+                .iter()
+                .all(|name| find(name).is_some()),
+            Self::Helm => HELM.is_present(workspace),
+            Self::Minio => MINIO.is_present(workspace),
+            Self::Namespaces => succeeds(isolation::unshare().arg("true")),
+            Self::Tunnels => File::options().write(true).open("/dev/net/tun").is_ok(),
+        }
+    }
+
+    /// Returns the Debian packages that provide this requirement or are needed to install it.
+    pub(super) fn packages(self) -> &'static [&'static str] {
+        match self {
+            Self::Rustfmt
+            | Self::Clippy
+            | Self::Actionlint
+            | Self::Helm
+            | Self::Minio
+            | Self::Namespaces
+            | Self::Tunnels => &[],
+            Self::Shellcheck => &["shellcheck"],
+            Self::Packagers => &["dpkg", "rpm", "binutils"],
+            Self::Java => &["default-jdk-headless"],
+            Self::DebianZooKeeper => &[
+                "zookeeper",
+                "zookeeper-bin",
+                "libslf4j-java",
+                "libnetty-java",
+                "libservlet-api-java",
+            ],
+            Self::CClient => &["libzookeeper-mt-dev", "gcc", "libc6-dev"],
+            Self::SecureClients => &["dpkg-dev", "libssl-dev", "openssl", "gcc", "libc6-dev"],
+            Self::Go => &["golang-go"],
+            Self::Iproute2 => &["iproute2"],
+            Self::Strace => &["strace"],
+            Self::Python => &["python3"],
+            Self::PythonLinters => {
+                if answers("python3", &["-c", "import venv, ensurepip"]) {
+                    &[]
+                } else {
+                    &["python3", "python3-venv"]
+                }
+            }
+            Self::Browser => {
+                if answers("npm", &["--version"]) {
+                    &["chromium"]
+                } else {
+                    &["chromium", "npm"]
+                }
+            }
+            Self::Kdc => &["krb5-kdc", "krb5-admin-server", "krb5-user"],
+            Self::Prometheus => &["prometheus"],
+            Self::Maven | Self::MavenZooKeeper | Self::MavenZooKeeper38 | Self::JavaClientTests => {
+                if answers("mvn", &["--version"]) {
+                    &[]
+                } else {
+                    &["maven"]
+                }
+            }
+            // Two of the Python packages are built from source, which needs a C compiler and the Kerberos headers.
+            Self::Kazoo => {
+                if answers("python3", &["-c", "import venv, ensurepip"])
+                    && answers("cc", &["--version"])
+                    && answers("krb5-config", &["--version"])
+                {
+                    &[]
+                } else {
+                    &[
+                        "python3",
+                        "python3-venv",
+                        "python3-dev",
+                        "gcc",
+                        "libc6-dev",
+                        "libkrb5-dev",
+                    ]
+                }
+            }
+        }
+    }
+}
+
+/// Installs a requirement that is not available as a Debian package.
+pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
+    match need {
+        Need::Rustfmt => rustup(context, "rustfmt"),
+        Need::Clippy => rustup(context, "clippy"),
+        Need::MavenZooKeeper => RELEASES_39
+            .into_iter()
+            .filter(|version| !version.maven_folder(context.workspace()).exists())
+            .try_for_each(|version| downloads::install_maven_libraries(context, version)),
+        Need::MavenZooKeeper38 => downloads::install_maven_libraries(context, JavaVersion::Maven38),
+        Need::JavaClientTests => {
+            let folder = downloads::java_client_libraries(context.workspace());
+            downloads::copy_from_maven(context, need.what(), "java-clients", &folder, JavaVersion::Maven39)
+        }
+        Need::PythonLinters => pypi(context, LINTERS).map(drop),
+        Need::Kazoo => downloads::install_kazoo(context),
+        Need::SecureClients => downloads::install_c_library(context),
+        Need::Browser => downloads::install_checker(context),
+        Need::Actionlint => ACTIONLINT.install(context).map(drop),
+        Need::Helm => HELM.install(context).map(drop),
+        Need::Minio => MINIO.install(context).map(drop),
+        _ => Ok(()),
+    }
+}
+
+fn rustup(context: &Context, component: &str) -> Result<()> {
+    context.announce(&format!("rustup component {component}"));
+    context.run(Command::new("rustup").args(["component", "add", component]))?;
+    Ok(())
+}
+
+/// Returns whether the program can be started and exits successfully.
+fn answers(program: &str, arguments: &[&str]) -> bool {
+    succeeds(Command::new(program).args(arguments))
+}
+
+fn succeeds(command: &mut Command) -> bool {
+    command
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .status()
+        .is_ok_and(|status| status.success())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_program_does_not_answer() {
+        assert!(!answers("zebu-no-such-program", &[]));
+        assert!(answers("true", &[]));
+        assert!(!answers("false", &[]));
+    }
+}
