@@ -6,13 +6,11 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
+pub use zebu_proto::quorum::BACKUP_SIDS;
+
 use crate::known_faults::KnownFaults;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::callers";
-
-/// The ids with which backups introduce themselves to a leader. A leader has one connection for each id, so each connection
-/// picks one at random, far from the ids of servers.
-pub const BACKUP_SIDS: std::ops::Range<i64> = 1 << 62..(1 << 62) + (1 << 48);
 
 /// Maximum length of the command that a port probe sends, such as `ruok`.
 const WORD_BYTES_MAX: usize = 4;

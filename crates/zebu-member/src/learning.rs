@@ -5,18 +5,16 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 use zebu_node::{Host, Revalidation, Stopped};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage, SessionTouch};
+use zebu_proto::quorum::{Capability, LeaderMessage, LearnerMessage, SessionTouch};
 use zebu_proto::{OpCode, SessionId, Sid, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::LearnerEffect;
 
 use crate::asked::{Asked, AskedBy};
 use crate::fault::Fault;
-use crate::handover::{ASKS_TO_DRAIN, TAKES_PART};
 use crate::member::{Duty, Member};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
-use crate::room::REPORTS_ROOM;
 
 /// The state of a follower or observer. The type parameter `R` is `Outside::ReceivedTree`.
 #[derive(Debug)]
@@ -328,9 +326,18 @@ impl<O: Outside> Member<O> {
         match &mut message {
             LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.protocol_version |= REPORTS_ROOM | TAKES_PART | ASKS_TO_DRAIN;
-                info.protocol_version |=
-                    self.offer_for_terms() | self.offer_to_compare() | self.node.record_limit_bits();
+                info.offer(Capability::ReportsRoom);
+                info.offer(Capability::JoinsHandovers);
+                info.offer(Capability::AsksToDrain);
+                if self.contact.is_some() {
+                    info.offer(Capability::ExchangesBeats);
+                    info.offer(Capability::ComparesTrees);
+                    info.offer(Capability::TakesTerms);
+                    if self.node.has_connections() {
+                        info.offer(Capability::HoldsClients);
+                    }
+                }
+                self.node.state_record_limit(info);
             }
             _ => {}
         }

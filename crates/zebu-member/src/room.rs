@@ -4,15 +4,13 @@
 //! it, and each server then refuses the writes of its own clients. The leader could refuse them only with a transaction,
 //! which would take room on every disk.
 //!
-//! Both messages are pings with a zxid that no transaction has. A learner offers to exchange them by a bit in its
-//! protocol version, and sends none before it has received one. Leaders that do not know the bit ignore it: Java only
-//! checks that the version is at least 0x10000 (`LearnerHandler.run`).
+//! Both messages are a [`Signal::Room`]. A learner offers to exchange them, and sends none before it has received one.
 
 use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
 use zebu_node::{Host, NodeRole, Room, Shortage, Stopped};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
+use zebu_proto::quorum::{Capability, LearnerMessage, RoomReport, Signal};
 use zebu_proto::{Millis, OpCode, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId, Peer};
 
@@ -20,8 +18,6 @@ use crate::handover::Successor;
 use crate::member::{Duty, Member};
 use crate::outside::{MemberRole, Outside};
 
-/// The bit in a learner's protocol version by which it offers to exchange shortages.
-pub(crate) const REPORTS_ROOM: i32 = 0x4000;
 /// Least time between two handovers for lack of disk space, if the followers are known to have room.
 const HANDOVER_MS_MIN: u64 = 5000;
 /// The same if some followers do not report. They may be full too, and each handover disconnects their clients.
@@ -50,7 +46,7 @@ pub(crate) struct RoomReports {
     /// The shortage of the ensemble, as this learner last received it.
     received: Option<Shortage>,
     /// The room that this learner last reported.
-    reported: Report,
+    reported: RoomReport,
     /// The last applied transaction at that time.
     reported_at: Zxid,
 }
@@ -74,35 +70,10 @@ impl FullDisk {
 #[derive(Debug)]
 struct Reporter {
     sid: Sid,
-    report: Report,
+    report: RoomReport,
     announced: Option<Shortage>,
     /// Whether the learner has answered the first announcement.
     has_reported: bool,
-}
-
-/// The content of a message about room.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Report {
-    shortage: Shortage,
-    /// Needed besides `shortage`, in which a full disk hides a lack of memory.
-    lacks_memory: bool,
-    /// See [`Room::wants_txn`].
-    wants_txn: bool,
-}
-
-impl Report {
-    const fn encode(self) -> Zxid {
-        Zxid(i64::MIN + 4 * self.shortage as i64 + 2 * self.wants_txn as i64 + self.lacks_memory as i64)
-    }
-
-    fn decode(zxid: Zxid) -> Option<Self> {
-        let code = usize::try_from(zxid.0.checked_sub(i64::MIN)?).ok()?;
-        Some(Self {
-            shortage: *Shortage::ALL.get(code / 4)?,
-            lacks_memory: code & 1 != 0,
-            wants_txn: code & 2 != 0,
-        })
-    }
 }
 
 impl RoomReports {
@@ -284,13 +255,10 @@ impl<O: Outside> Member<O> {
         self.announce(out, shortage);
     }
 
-    fn report_room(&mut self, out: &mut O, report: Report) {
+    fn report_room(&mut self, out: &mut O, report: RoomReport) {
         self.room_reports.reported = report;
         self.room_reports.reported_at = self.node.applied();
-        out.send_to_leader(&LearnerMessage::Ping {
-            zxid: report.encode(),
-            sessions: alloc::vec::Vec::new(),
-        });
+        out.send_to_leader(&Signal::Room(report).into());
     }
 
     /// Sends the shortage to the synchronized learners that do not have it yet.
@@ -299,24 +267,23 @@ impl<O: Outside> Member<O> {
         if reports.announced.replace(shortage) == Some(shortage) {
             return;
         }
-        let zxid = Report {
+        let report = RoomReport {
             shortage,
-            ..Report::default()
-        }
-        .encode();
+            ..RoomReport::default()
+        };
         reports.learners.retain(|id, _| self.peer.has_learner(*id));
         for (id, learner) in &mut reports.learners {
             if !self.peer.is_synced(*id) {
                 reports.announced = None;
             } else if learner.announced.replace(shortage) != Some(shortage) {
-                out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
+                out.send_to_learner(*id, &Signal::Room(report).into());
             }
         }
     }
 
     /// Handles a ping of the leader if it announces a shortage, and returns whether it does.
     pub(crate) fn take_announcement(&mut self, out: &mut O, zxid: Zxid) -> bool {
-        let Some(Report { shortage, .. }) = Report::decode(zxid) else {
+        let Some(Signal::Room(RoomReport { shortage, .. })) = Signal::decode(zxid) else {
             return false;
         };
         if self.room_reports.received.replace(shortage).is_none() {
@@ -331,11 +298,11 @@ impl<O: Outside> Member<O> {
         let reports = &mut self.room_reports;
         match message {
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
-                if info.protocol_version & REPORTS_ROOM != 0 =>
+                if info.has(Capability::ReportsRoom) =>
             {
                 let learner = Reporter {
                     sid: info.sid,
-                    report: Report::default(),
+                    report: RoomReport::default(),
                     announced: None,
                     has_reported: false,
                 };
@@ -348,7 +315,7 @@ impl<O: Outside> Member<O> {
                     .learners
                     .get_mut(&id)
                     .filter(|learner| learner.announced.is_some());
-                let (Some(learner), Some(report)) = (learner, Report::decode(*zxid)) else {
+                let (Some(learner), Some(Signal::Room(report))) = (learner, Signal::decode(*zxid)) else {
                     return false;
                 };
                 (learner.report, learner.has_reported) = (report, true);
@@ -380,8 +347,8 @@ impl<O: Outside> Member<O> {
     }
 }
 
-fn report_of(room: &Room) -> Report {
-    Report {
+fn report_of(room: &Room) -> RoomReport {
+    RoomReport {
         shortage: room.shortage(),
         wants_txn: room.wants_txn,
         lacks_memory: room.lacks_memory,
@@ -390,26 +357,4 @@ fn report_of(room: &Room) -> Report {
 
 fn follows(leader: &Leader, sid: Sid) -> bool {
     leader.synced().any(|synced| synced == (sid, false))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn reports_cannot_be_taken_for_ordinary_pings() {
-        for shortage in Shortage::ALL {
-            for (lacks_memory, wants_txn) in [(false, true), (true, false)] {
-                let report = Report {
-                    shortage,
-                    lacks_memory,
-                    wants_txn,
-                };
-                assert_eq!(Report::decode(report.encode()), Some(report));
-            }
-        }
-        for zxid in [i64::MIN + 16, -1, 0, 1 << 32, i64::MAX] {
-            assert_eq!(Report::decode(Zxid(zxid)), None);
-        }
-    }
 }

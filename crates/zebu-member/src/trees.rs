@@ -1,6 +1,6 @@
 //! Finds out whose tree is wrong when digests differ. The README of this crate has the rules.
 //!
-//! The leader asks its learners in a ping with a zxid that no transaction has. The question follows its commits on the
+//! The leader asks its learners in a ping, with a [`TreeSignal`]. The question follows its commits on the
 //! same connection, so all answers are about the same transaction. It asks when a learner joins, and when one reports a
 //! difference.
 
@@ -8,7 +8,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use zebu_node::{Host, NodeRole, Stopped};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage, TreeReport};
+use zebu_proto::quorum::{Capability, LearnerMessage, Signal, TreeReport, TreeSignal};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_tree::{Divergence, Verdict};
 use zebu_zab::{LearnerId, Peer};
@@ -17,17 +17,6 @@ use crate::fault::Fault;
 use crate::handover::Successor;
 use crate::member::Member;
 use crate::outside::{Event, Outside, TreeFinding};
-
-/// The bit by which a learner offers to compare trees.
-const COMPARES_TREES: i32 = 0x0200;
-/// The question for a learner's digest.
-const QUESTION: Zxid = Zxid(i64::MIN + (1 << 57));
-/// A quorum has the learner's tree.
-const AGREED: Zxid = QUESTION.next();
-/// A quorum has the learner's tree, and the leader has another one.
-const AGREED_AGAINST_LEADER: Zxid = AGREED.next();
-/// A quorum has the leader's tree, and the learner has another one.
-const OUTVOTED: Zxid = AGREED_AGAINST_LEADER.next();
 
 /// Minimum time between two questions, and between two reports that nobody has asked for.
 const REPEAT_MS: u64 = 250;
@@ -91,11 +80,6 @@ impl Trees {
 }
 
 impl<O: Outside> Member<O> {
-    /// Returns the bit that this learner adds to its protocol version.
-    pub(crate) const fn offer_to_compare(&self) -> i32 {
-        if self.contact.is_some() { COMPARES_TREES } else { 0 }
-    }
-
     /// Returns whether this server has evidence against its tree.
     pub(crate) fn doubts_tree(&self, out: &mut O) -> bool {
         let differs = out.host().read(|replica, _| replica.tree().differs_since().is_some());
@@ -150,7 +134,7 @@ impl<O: Outside> Member<O> {
             role.is_comparison_due = false;
             role.learners.retain(|id, _| self.peer.has_learner(*id));
             for (id, _) in role.learners.iter().filter(|(_, (_, serves))| *serves) {
-                out.send_to_learner(*id, &LeaderMessage::Ping { zxid: QUESTION });
+                out.send_to_learner(*id, &Signal::Tree(TreeSignal::Question).into());
             }
             let (answers, judged) = (BTreeMap::new(), BTreeSet::new());
             role.comparison = Some(Comparison { own, answers, judged });
@@ -163,7 +147,8 @@ impl<O: Outside> Member<O> {
     /// Notes a learner's offer to compare trees.
     pub(crate) fn note_offer_to_compare(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) {
         if let LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } = message
-            && info.protocol_version & self.offer_to_compare() != 0
+            && info.has(Capability::ComparesTrees)
+            && self.contact.is_some()
             && self.peer.as_leader().is_some()
         {
             let learners = &mut self.trees.role.learners;
@@ -218,12 +203,12 @@ impl<O: Outside> Member<O> {
                 self.clear_tree(out);
             }
             self.send_verdicts(out, |answer| match answer.digest == own.digest {
-                true => answer.first_mismatch.map(|_| AGREED),
-                false => Some(OUTVOTED),
+                true => answer.first_mismatch.map(|_| TreeSignal::Agreed),
+                false => Some(TreeSignal::Outvoted),
             });
         } else if self.is_proven(report.digest) {
             self.send_verdicts(out, |answer| {
-                (answer.digest == report.digest).then_some(AGREED_AGAINST_LEADER)
+                (answer.digest == report.digest).then_some(TreeSignal::AgreedAgainstLeader)
             });
             note_verdict(out, difference(own, report.digest));
             self.make_way(out, TreeFinding::LeaderOutvoted(own.zxid), STEP_DOWN_EVERY_MS);
@@ -261,15 +246,15 @@ impl<O: Outside> Member<O> {
             || members.voters().iter().all(|sid| agreeing.contains_key(sid))
     }
 
-    fn send_verdicts(&mut self, out: &mut O, verdict: impl Fn(&TreeReport) -> Option<Zxid>) {
+    fn send_verdicts(&mut self, out: &mut O, verdict: impl Fn(&TreeReport) -> Option<TreeSignal>) {
         let role = &mut self.trees.role;
         let Some(comparison) = &mut role.comparison else { return };
         for (id, answer) in &comparison.answers {
-            let Some(zxid) = verdict(answer).filter(|_| comparison.judged.insert(*id)) else {
+            let Some(signal) = verdict(answer).filter(|_| comparison.judged.insert(*id)) else {
                 continue;
             };
-            out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
-            if let Some((sid, _)) = role.learners.get(id).filter(|_| zxid != OUTVOTED) {
+            out.send_to_learner(*id, &Signal::Tree(signal).into());
+            if let Some((sid, _)) = role.learners.get(id).filter(|_| signal != TreeSignal::Outvoted) {
                 role.suspects.remove(sid);
             }
         }
@@ -290,18 +275,18 @@ impl<O: Outside> Member<O> {
 
     /// Handles a ping of the leader if it is about trees, and returns whether it is.
     pub(crate) fn take_tree_ping(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
-        if !(QUESTION..=OUTVOTED).contains(&zxid) {
+        let Some(Signal::Tree(signal)) = Signal::decode(zxid) else {
             return Ok(false);
-        }
-        match (zxid, self.trees.role.answer) {
+        };
+        match (signal, self.trees.role.answer) {
             _ if self.node.role() != NodeRole::Learning => {}
-            (QUESTION, _) => {
+            (TreeSignal::Question, _) => {
                 self.commit(out)?;
                 let answer = self.own_report(out);
                 self.trees.role.answer = Some(answer);
                 out.send_to_leader(&LearnerMessage::Tree(answer));
             }
-            (OUTVOTED, Some(answer)) => {
+            (TreeSignal::Outvoted, Some(answer)) => {
                 note_verdict(out, difference(answer, 0));
                 if !self.trees.was_repaired || self.has(Fault::RepairsInVain) {
                     out.note(Event::Tree(TreeFinding::Outvoted(answer.zxid)));
@@ -312,7 +297,7 @@ impl<O: Outside> Member<O> {
             }
             (_, Some(_)) => {
                 self.clear_tree(out);
-                self.trees.has_outvoted_leader = zxid == AGREED_AGAINST_LEADER;
+                self.trees.has_outvoted_leader = signal == TreeSignal::AgreedAgainstLeader;
             }
             (_, None) => out.note(Event::UnexpectedAnswer),
         }

@@ -12,10 +12,10 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use zebu_proto::quorum::{NO_PROPOSAL, Notification, PeerState, Vote};
+use zebu_proto::quorum::{ASKING_ROUND, NO_PROPOSAL, Notification, PeerState, Vote};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
-use self::avoidance::{ASKING_ROUND, Avoidance, Failures};
+use self::avoidance::{Avoidance, Failures};
 use self::reluctance::Reluctance;
 use crate::history::NO_HISTORY;
 use crate::members::Members;

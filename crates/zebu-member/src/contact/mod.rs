@@ -3,24 +3,20 @@
 //! A learner offers to exchange [`Beat`]s by a bit in its protocol version, and sends none before it has received one.
 //! On all other links, only `syncLimit` applies. The rules and their reasons are in the crate's README.
 
-mod beat;
 mod disk;
-mod doubt;
 mod leases;
 mod least;
 mod silence;
 mod times;
 
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::vec::Vec;
 
 use bytes::Bytes;
 use zebu_node::{Confirmation, Host, LearnerKey, REPORT_GAP_MS_MAX, Stopped};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
+use zebu_proto::quorum::{Beat, Capability, LeaderMessage, LearnerMessage, Signal};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId};
 
-use self::beat::Beat;
 use self::disk::DiskTime;
 use self::leases::LastReport;
 use self::least::Least;
@@ -30,8 +26,6 @@ use crate::fault::Fault;
 use crate::member::Member;
 use crate::outside::{MemberRole, Outside};
 
-/// The bit in a learner's protocol version by which it offers to exchange beats.
-pub(crate) const EXCHANGES_BEATS: i32 = 0x2000;
 /// The delay of the first beats on a link. Learners that join together share them.
 const FIRST_BEATS_MS: u64 = 5;
 /// An election takes about this many syncs of a disk, one after the other, and as many round trips.
@@ -188,9 +182,9 @@ impl Contact {
         since.filter(|since| self.limit_ms > 0 && now.since(*since) >= self.times.silence_ms / 4)
     }
 
-    fn beat(&self, time: Option<Millis>) -> Zxid {
+    fn beat(&self, time: Option<Millis>) -> Signal {
         let limit_ms = self.limit_ms;
-        Beat { limit_ms, time }.encode()
+        Signal::Beat(Beat { limit_ms, time })
     }
 
     /// Does not hold against the others the time in which this server could not listen.
@@ -302,12 +296,12 @@ impl<O: Outside> Member<O> {
             return write(out);
         };
         let announce = |out: &mut O, limit_ms| {
-            let zxid = Beat { limit_ms, time: None }.encode();
+            let beat = Signal::Beat(Beat { limit_ms, time: None });
             if contact.leader.is_some() {
-                send_up(out, zxid);
+                out.send_to_leader(&beat.into());
             }
             for id in contact.learners.keys().filter(|id| self.peer.is_synced(**id)) {
-                out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
+                out.send_to_learner(*id, &beat.into());
             }
             out.flush_links();
         };
@@ -331,20 +325,20 @@ impl<O: Outside> Member<O> {
     pub(crate) fn leader_partly_heard(&mut self, out: &mut O, now: Millis) {
         self.leader_heard(out, now);
         if let Some(contact) = self.contact.as_ref().filter(|contact| contact.leader.is_some()) {
-            send_up(out, contact.beat(None));
+            out.send_to_leader(&contact.beat(None).into());
         }
     }
 
     /// Notes what a ping of the leader says about contact. Returns whether the ping has no other purpose.
     pub(crate) fn take_leaders_beat(&mut self, out: &mut O, zxid: Zxid) -> bool {
         let (now, is_serving) = (out.host().mono(), self.peer.established().is_some());
-        let beat = Beat::decode(zxid);
-        let is_announcement = beat.is_some_and(|beat| beat.time.is_none());
+        let signal = Signal::decode(zxid);
+        let is_announcement = matches!(signal, Some(Signal::Beat(Beat { time: None, .. })));
         let trusts_pings = self.has(Fault::TrustsPings);
         let Some(contact) = self.contact.as_mut().filter(|_| is_serving) else {
             return is_announcement;
         };
-        let Some(Beat { limit_ms, time }) = beat else {
+        let Some(Signal::Beat(Beat { limit_ms, time })) = signal else {
             if contact.leader.is_none() {
                 // Such a leader says neither whether it hears this server, nor whether it has a quorum.
                 self.confirm_without_beats(out, now);
@@ -357,7 +351,7 @@ impl<O: Outside> Member<O> {
             reports: VecDeque::new(),
         };
         if contact.leader.replace(link).is_none() {
-            send_up(out, contact.beat(None));
+            out.send_to_leader(&contact.beat(None).into());
         }
         if let Some(time) = time.filter(|time| time.0 > 0) {
             self.take_confirmation(out, if trusts_pings { now } else { time.min(now) });
@@ -365,17 +359,11 @@ impl<O: Outside> Member<O> {
         is_announcement
     }
 
-    /// Adds the offer or the beat to a message for the leader.
+    /// Adds the beat to a ping for the leader.
     pub(crate) fn add_beat(&self, message: &mut LearnerMessage<Bytes>) {
-        let Some(contact) = &self.contact else { return };
-        match message {
-            LearnerMessage::Ping { zxid, .. } if contact.leader.is_some() => {
-                *zxid = contact.beat(Some(self.node.activity_reported_until()));
-            }
-            LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.protocol_version |= EXCHANGES_BEATS;
-            }
-            _ => {}
+        let contact = self.contact.as_ref().filter(|contact| contact.leader.is_some());
+        if let (Some(contact), LearnerMessage::Ping { zxid, .. }) = (contact, message) {
+            *zxid = contact.beat(Some(self.node.activity_reported_until())).encode();
         }
     }
 
@@ -400,13 +388,14 @@ impl<O: Outside> Member<O> {
         let Some(contact) = &mut self.contact else { return false };
         match message {
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
-                if info.protocol_version & EXCHANGES_BEATS != 0 =>
+                if info.has(Capability::ExchangesBeats) =>
             {
                 contact.learners.insert(id, Link::default());
                 false
             }
             LearnerMessage::Ping { zxid, .. } => {
-                let (Some(link), Some(beat)) = (contact.learners.get_mut(&id), Beat::decode(*zxid)) else {
+                let (Some(link), Some(Signal::Beat(beat))) = (contact.learners.get_mut(&id), Signal::decode(*zxid))
+                else {
                     return false;
                 };
                 if link.reports.is_empty() {
@@ -455,12 +444,6 @@ impl<O: Outside> Member<O> {
             });
             Some(confirmation.unwrap_or(Millis(0)))
         };
-        let zxid = contact.beat(time);
-        out.send_to_learner(id, &LeaderMessage::Ping { zxid });
+        out.send_to_learner(id, &contact.beat(time).into());
     }
-}
-
-fn send_up(out: &mut impl Outside, zxid: Zxid) {
-    let sessions = Vec::new();
-    out.send_to_leader(&LearnerMessage::Ping { zxid, sessions });
 }

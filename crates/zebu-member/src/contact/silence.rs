@@ -8,18 +8,14 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use zebu_node::{Host as _, LearnerKey, Stopped};
-use zebu_proto::quorum::{Notification, PeerState};
+use zebu_proto::quorum::{Doubt, Notification, PeerState, Signal};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 use zebu_zab::Outgoing;
 
-use super::doubt::Doubt;
-use super::{Contact, send_up};
+use super::Contact;
 use crate::fault::Fault;
 use crate::member::Member;
 use crate::outside::{MemberRole, Outside};
-
-/// The zxids of the pings that name a learner. The first one names the server 0.
-const NAMES: core::ops::Range<i64> = i64::MIN + (1 << 59)..i64::MIN + (1 << 60);
 
 /// What the other servers have said since this learner last heard its leader.
 #[derive(Debug, Default)]
@@ -92,7 +88,7 @@ impl<O: Outside> Member<O> {
         };
         let Notification { state, vote, .. } = *notification;
         let is_against = match Doubt::decode(notification) {
-            Some(doubt) if doubt.is_about(leader, epoch) && name_of(from).is_some() => {
+            Some(doubt) if doubt.is_about(leader, epoch) && Signal::Doubter(from).fits() => {
                 contact.opinions.doubts.insert(from, doubt);
                 doubt.would_leave
             }
@@ -137,18 +133,22 @@ impl<O: Outside> Member<O> {
         let opinions = core::mem::take(&mut contact.opinions);
         // Without doubts of its own, this server has renewed no lease. The doubts of an observer renew none.
         if opinions.next_at > Millis(0) && self.agreements.has_terms() && !self.peer.is_observer() {
-            let names = opinions.doubts.keys().filter_map(|sid| name_of(*sid));
-            names.for_each(|zxid| send_up(out, zxid));
+            let names = opinions.doubts.keys().map(|sid| Signal::Doubter(*sid));
+            for name in names.filter(|name| name.fits()) {
+                out.send_to_leader(&name.into());
+            }
         }
     }
 
     /// Handles a learner's ping if it names a server, and returns whether it does.
     pub(super) fn take_name(&self, zxid: Zxid, now: Millis) -> bool {
-        let is_name = NAMES.contains(&zxid.0);
-        if is_name && self.role == MemberRole::Leader {
-            self.renew_grace(Some(LearnerKey(zxid.0.abs_diff(NAMES.start))), now);
+        let Some(Signal::Doubter(sid)) = Signal::decode(zxid) else {
+            return false;
+        };
+        if self.role == MemberRole::Leader {
+            self.renew_grace(Some(LearnerKey(sid.0.cast_unsigned())), now);
         }
-        is_name
+        true
     }
 
     /// Returns until when a Java server would have stayed in the role that ends now. It would have ended too, unless the
@@ -161,9 +161,4 @@ impl<O: Outside> Member<O> {
         let until = contact.and_then(|contact| Some(contact.confirmed_at()?.plus(contact.times.sync_ms)));
         until.map_or(now, |until| until.max(now))
     }
-}
-
-fn name_of(sid: Sid) -> Option<Zxid> {
-    let zxid = NAMES.start.checked_add(sid.0)?;
-    NAMES.contains(&zxid).then_some(Zxid(zxid))
 }

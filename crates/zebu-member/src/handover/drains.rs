@@ -4,34 +4,19 @@
 //! keeps nothing across leaderships. Each follower reports on each new link whether it is draining, and does not count
 //! until it has.
 //!
-//! The messages are pings with a zxid that no transaction has. A follower offers them by a bit in its protocol version,
-//! and sends none before the leader has invited it.
+//! Each message is a [`DrainSignal`]. A follower offers them, and sends none before the leader has invited it.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
-use zebu_proto::{Sid, Zxid};
+use zebu_proto::Sid;
+use zebu_proto::quorum::{Capability, DrainSignal, LearnerMessage, Signal};
 use zebu_zab::{Leader, LearnerId, Members};
 
 use super::Handover;
 use crate::member::Member;
 use crate::outside::{MemberRole, Outside};
-
-/// The bit in a learner's protocol version by which it offers to ask before it is drained.
-pub(crate) const ASKS_TO_DRAIN: i32 = 0x0080;
-
-const FIRST: i64 = i64::MIN + (1 << 60) + (0x80 << 32);
-// From the leader.
-const INVITATION: Zxid = Zxid(FIRST);
-const GRANTED: Zxid = Zxid(FIRST + 1);
-const REFUSED: Zxid = Zxid(FIRST + 2);
-const UNCHECKED: Zxid = Zxid(FIRST + 3);
-// From a follower.
-const SERVES: Zxid = Zxid(FIRST + 4);
-const DRAINS: Zxid = Zxid(FIRST + 5);
-const QUESTION: Zxid = Zxid(FIRST + 6);
 
 /// What the operators want of this server.
 #[derive(Clone, Copy, Debug, Default)]
@@ -86,7 +71,7 @@ impl Drains {
     /// Notes what a learner's message says about drains. Returns whether the message has no other purpose.
     pub(super) fn take_message(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>) -> bool {
         match message {
-            LearnerMessage::FollowerInfo { info, .. } if info.protocol_version & ASKS_TO_DRAIN != 0 => {
+            LearnerMessage::FollowerInfo { info, .. } if info.has(Capability::AsksToDrain) => {
                 let follower = Follower {
                     sid: info.sid,
                     is_invited: false,
@@ -96,13 +81,15 @@ impl Drains {
                 self.followers.insert(id, follower);
                 false
             }
-            LearnerMessage::Ping { zxid, .. } if [SERVES, DRAINS, QUESTION].contains(zxid) => {
+            LearnerMessage::Ping { zxid, .. } => {
                 let Some(follower) = self.followers.get_mut(&id).filter(|follower| follower.is_invited) else {
                     return false;
                 };
-                match *zxid {
-                    QUESTION => follower.asks = true,
-                    report => follower.is_draining = Some(report == DRAINS),
+                match Signal::decode(*zxid) {
+                    Some(Signal::Drain(DrainSignal::Question)) => follower.asks = true,
+                    Some(Signal::Drain(DrainSignal::Serves)) => follower.is_draining = Some(false),
+                    Some(Signal::Drain(DrainSignal::Drains)) => follower.is_draining = Some(true),
+                    _ => return false,
                 }
                 true
             }
@@ -110,14 +97,14 @@ impl Drains {
         }
     }
 
-    /// Handles a ping of the leader if it is about drains, and returns whether it is.
-    pub(super) fn take_ping(&mut self, zxid: Zxid) -> bool {
-        self.leader = match zxid {
-            INVITATION => LeaderLink::Knows(None),
-            GRANTED => LeaderLink::Answered(DrainAnswer::Granted),
-            REFUSED => LeaderLink::Answered(DrainAnswer::Refused),
-            UNCHECKED => LeaderLink::Answered(DrainAnswer::Unchecked),
-            _ => return false,
+    /// Handles a signal of the leader if it is one that leaders send, and returns whether it is.
+    pub(super) fn take_signal(&mut self, signal: DrainSignal) -> bool {
+        self.leader = match signal {
+            DrainSignal::Invitation => LeaderLink::Knows(None),
+            DrainSignal::Granted => LeaderLink::Answered(DrainAnswer::Granted),
+            DrainSignal::Refused => LeaderLink::Answered(DrainAnswer::Refused),
+            DrainSignal::Unchecked => LeaderLink::Answered(DrainAnswer::Unchecked),
+            DrainSignal::Serves | DrainSignal::Drains | DrainSignal::Question => return false,
         };
         true
     }
@@ -138,7 +125,7 @@ impl Drains {
     }
 
     /// Takes a follower's next step. Returns the answer to `wish`, once there is one.
-    fn follow(&mut self, wish: DrainWish, mut send: impl FnMut(Zxid)) -> Option<DrainAnswer> {
+    fn follow(&mut self, wish: DrainWish, mut send: impl FnMut(DrainSignal)) -> Option<DrainAnswer> {
         let known = match self.leader {
             LeaderLink::NotInvited => return wish.asks.then_some(DrainAnswer::Unchecked),
             LeaderLink::Asked => return None,
@@ -150,11 +137,15 @@ impl Drains {
             LeaderLink::Knows(known) => known,
         };
         if known != Some(wish.is_draining) {
-            send(if wish.is_draining { DRAINS } else { SERVES });
+            send(if wish.is_draining {
+                DrainSignal::Drains
+            } else {
+                DrainSignal::Serves
+            });
         }
         self.leader = LeaderLink::Knows(Some(wish.is_draining));
         if wish.asks {
-            send(QUESTION);
+            send(DrainSignal::Question);
             self.leader = LeaderLink::Asked;
         }
         None
@@ -169,10 +160,10 @@ impl<O: Outside> Member<O> {
         match self.role {
             _ if self.peer.is_observer() => wish.asks.then_some(DrainAnswer::Granted),
             MemberRole::Leader => self.decide_drains(out, wish),
-            MemberRole::Follower => self.handover.drains.follow(wish, |zxid| {
-                let sessions = Vec::new();
-                out.send_to_leader(&LearnerMessage::Ping { zxid, sessions });
-            }),
+            MemberRole::Follower => {
+                let send = |signal| out.send_to_leader(&Signal::Drain(signal).into());
+                self.handover.drains.follow(wish, send)
+            }
             MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => None,
         }
     }
@@ -184,22 +175,23 @@ impl<O: Outside> Member<O> {
         for (id, follower) in &mut self.handover.drains.followers {
             if !follower.is_invited && self.peer.is_synced(*id) {
                 follower.is_invited = true;
-                out.send_to_learner(*id, &LeaderMessage::Ping { zxid: INVITATION });
+                out.send_to_learner(*id, &Signal::Drain(DrainSignal::Invitation).into());
             }
             if core::mem::take(&mut follower.asks) {
                 askers.push((*id, follower.sid));
             }
         }
         for (id, sid) in askers {
-            let zxid = match self.judge_drain(sid, stays) {
-                DrainAnswer::Granted => GRANTED,
-                DrainAnswer::Refused => REFUSED,
-                DrainAnswer::Unchecked => UNCHECKED,
+            let answer = match self.judge_drain(sid, stays) {
+                DrainAnswer::Granted => DrainSignal::Granted,
+                DrainAnswer::Refused => DrainSignal::Refused,
+                DrainAnswer::Unchecked => DrainSignal::Unchecked,
             };
-            if let Some(follower) = self.handover.drains.followers.get_mut(&id).filter(|_| zxid != REFUSED) {
+            let follower = self.handover.drains.followers.get_mut(&id);
+            if let Some(follower) = follower.filter(|_| answer != DrainSignal::Refused) {
                 follower.is_draining = Some(true);
             }
-            out.send_to_learner(id, &LeaderMessage::Ping { zxid });
+            out.send_to_learner(id, &Signal::Drain(answer).into());
         }
         own
     }
@@ -234,12 +226,11 @@ mod tests {
     use zebu_proto::Epoch;
     use zebu_proto::quorum::{ConfigVersion, LearnerInfo, QuorumConfig};
 
-    use super::super::TAKES_PART;
     use super::*;
 
-    fn step(drains: &mut Drains, is_draining: bool, asks: bool) -> (Vec<Zxid>, Option<DrainAnswer>) {
+    fn step(drains: &mut Drains, is_draining: bool, asks: bool) -> (Vec<DrainSignal>, Option<DrainAnswer>) {
         let mut sent = Vec::new();
-        let answer = drains.follow(DrainWish { is_draining, asks }, |zxid| sent.push(zxid));
+        let answer = drains.follow(DrainWish { is_draining, asks }, |signal| sent.push(signal));
         (sent, answer)
     }
 
@@ -252,33 +243,36 @@ mod tests {
     #[test]
     fn permission_that_nobody_awaits_is_given_back_only_after_it_has_arrived() {
         let mut drains = Drains::default();
-        drains.take_ping(INVITATION);
-        assert_eq!(step(&mut drains, false, true), ([SERVES, QUESTION].into(), None));
+        drains.take_signal(DrainSignal::Invitation);
+        assert_eq!(
+            step(&mut drains, false, true),
+            ([DrainSignal::Serves, DrainSignal::Question].into(), None)
+        );
         assert_eq!(step(&mut drains, false, false), (Vec::new(), None));
-        drains.take_ping(GRANTED);
-        assert_eq!(step(&mut drains, false, false), ([SERVES].into(), None));
-        assert_eq!(step(&mut drains, false, true), ([QUESTION].into(), None));
+        drains.take_signal(DrainSignal::Granted);
+        assert_eq!(step(&mut drains, false, false), ([DrainSignal::Serves].into(), None));
+        assert_eq!(step(&mut drains, false, true), ([DrainSignal::Question].into(), None));
     }
 
     #[test]
     fn leader_counts_only_on_followers_that_are_known_to_serve() {
         let list = QuorumConfig::parse("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2").unwrap();
         let members = Members::new(Arc::new(list));
+        let (takes_part, asks) = (Capability::JoinsHandovers as i32, Capability::AsksToDrain as i32);
         for (bits, report, expected) in [
             (0, None, DrainAnswer::Granted),
-            (TAKES_PART, None, DrainAnswer::Unchecked),
-            (TAKES_PART | ASKS_TO_DRAIN, None, DrainAnswer::Refused),
-            (TAKES_PART | ASKS_TO_DRAIN, Some(SERVES), DrainAnswer::Granted),
-            (TAKES_PART | ASKS_TO_DRAIN, Some(DRAINS), DrainAnswer::Refused),
+            (takes_part, None, DrainAnswer::Unchecked),
+            (takes_part | asks, None, DrainAnswer::Refused),
+            (takes_part | asks, Some(DrainSignal::Serves), DrainAnswer::Granted),
+            (takes_part | asks, Some(DrainSignal::Drains), DrainAnswer::Refused),
         ] {
             let mut info = LearnerInfo::new(Sid(2), ConfigVersion(0));
             info.protocol_version |= bits;
             let (mut handover, id, accepted_epoch) = (Handover::default(), LearnerId(7), Epoch::default());
             handover.take_message(id, &LearnerMessage::FollowerInfo { info, accepted_epoch });
-            if let Some(zxid) = report {
+            if let Some(signal) = report {
                 handover.drains.followers.get_mut(&id).unwrap().is_invited = true;
-                let sessions = Vec::new();
-                assert!(handover.take_message(id, &LearnerMessage::Ping { zxid, sessions }));
+                assert!(handover.take_message(id, &Signal::Drain(signal).into()));
             }
             assert_eq!(handover.judge_drain(&members, &[Sid(1), Sid(2)]), expected, "{bits:#x}");
             assert_eq!(handover.judge_drain(&members, &[Sid(2)]), DrainAnswer::Refused);

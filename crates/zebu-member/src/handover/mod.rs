@@ -4,7 +4,7 @@
 //! 2. The leader commits what is in flight, and waits until its followers have logged it ([`Peer::hand_over`]).
 //! 3. It names a successor that has the whole history. The servers turn to the successor without an election.
 //!
-//! The messages are pings with a zxid that no transaction has, as in `room.rs`, and go only to learners that have offered
+//! The messages are [`Signal::Pause`] and [`Signal::Successor`], and go only to learners that have offered
 //! to take part. If those are no quorum, an election follows. Safety does not depend on the name: the successor compares
 //! epochs and histories like any winner.
 //!
@@ -13,28 +13,20 @@
 mod drains;
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use core::fmt;
 
 use bytes::Bytes;
 use zebu_node::{Host, NodeRole, Stopped};
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
+use zebu_proto::quorum::{Capability, LearnerMessage, Signal};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Leader, LearnerId, Peer};
 
-pub(crate) use self::drains::ASKS_TO_DRAIN;
 use self::drains::Drains;
 pub use self::drains::{DrainAnswer, DrainWish};
 use crate::fault::Fault;
 use crate::member::Member;
 use crate::outside::Outside;
 
-/// The bit in a learner's protocol version by which it offers to take part.
-pub(crate) const TAKES_PART: i32 = 0x1000;
-/// The request to pause, and its confirmation.
-const PAUSE: Zxid = Zxid(i64::MIN + (1 << 60));
-/// The messages that name a successor. The first one names the server 0.
-const NAMES: core::ops::Range<i64> = i64::MIN + (1 << 61)..i64::MIN + (1 << 62);
 /// How long each of the first two steps waits for a slow learner.
 const STEP_MS_MAX: u64 = 1000;
 /// The same for a leader that is shutting down, which has one second in all.
@@ -142,12 +134,12 @@ impl Handover {
         }
         match message {
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }
-                if info.protocol_version & TAKES_PART != 0 =>
+                if info.has(Capability::JoinsHandovers) =>
             {
                 self.learners.insert(id, (info.sid, Pause::NotAsked));
                 false
             }
-            LearnerMessage::Ping { zxid: PAUSE, .. } => {
+            LearnerMessage::Ping { zxid, .. } if Signal::decode(*zxid) == Some(Signal::Pause) => {
                 let Some((_, pause @ Pause::Asked)) = self.learners.get_mut(&id) else {
                     return false;
                 };
@@ -169,9 +161,9 @@ impl Handover {
         learner.map(|(_, pause)| *pause)
     }
 
-    fn announce(&self, out: &mut impl Outside, zxid: Zxid) {
+    fn announce(&self, out: &mut impl Outside, successor: Sid) {
         for (id, _) in self.learners.iter().filter(|(_, (_, pause))| *pause != Pause::NotAsked) {
-            out.send_to_learner(*id, &LeaderMessage::Ping { zxid });
+            out.send_to_learner(*id, &Signal::Successor(successor).into());
         }
     }
 }
@@ -241,8 +233,7 @@ impl<O: Outside> Member<O> {
             Step::Relaying if have_paused && self.ending.is_none() => {
                 self.handover.step = Step::None;
                 self.forward(out);
-                let sessions = Vec::new();
-                out.send_to_leader(&LearnerMessage::Ping { zxid: PAUSE, sessions });
+                out.send_to_leader(&Signal::Pause.into());
             }
             Step::Pausing { to, until } if have_paused && self.pending_syncs() == 0 || now >= until => {
                 let until = Some(self.end_of_step(now));
@@ -264,7 +255,7 @@ impl<O: Outside> Member<O> {
         for (id, (_, pause)) in learners.iter_mut() {
             if *pause == Pause::NotAsked && self.peer.is_synced(*id) {
                 *pause = Pause::Asked;
-                out.send_to_learner(*id, &LeaderMessage::Ping { zxid: PAUSE });
+                out.send_to_learner(*id, &Signal::Pause.into());
             }
         }
         learners.values().all(|(_, pause)| *pause != Pause::Asked)
@@ -272,21 +263,20 @@ impl<O: Outside> Member<O> {
 
     /// Handles a ping of the leader if it belongs to a handover, and returns whether it does.
     pub(crate) fn take_handover_ping(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
-        if self.handover.drains.take_ping(zxid) {
-            return Ok(true);
-        }
-        if zxid != PAUSE && !NAMES.contains(&zxid.0) || self.node.role() != NodeRole::Learning {
-            return Ok(false);
-        }
-        if zxid == PAUSE {
-            self.handover.step = Step::Relaying;
-            if !self.has(Fault::ForwardsAfterPause) {
-                self.park_requests(out.host().mono());
+        let is_learning = self.node.role() == NodeRole::Learning;
+        match Signal::decode(zxid) {
+            Some(Signal::Drain(signal)) => return Ok(self.handover.drains.take_signal(signal)),
+            Some(Signal::Pause) if is_learning => {
+                self.handover.step = Step::Relaying;
+                if !self.has(Fault::ForwardsAfterPause) {
+                    self.park_requests(out.host().mono());
+                }
             }
-        } else {
-            self.handover.announce(out, zxid);
-            let successor = Sid(zxid.0 - NAMES.start);
-            self.ask_peer(out, |peer, _, effects| peer.turn_to(successor, effects))?;
+            Some(Signal::Successor(successor)) if is_learning => {
+                self.handover.announce(out, successor);
+                self.ask_peer(out, |peer, _, effects| peer.turn_to(successor, effects))?;
+            }
+            _ => return Ok(false),
         }
         Ok(true)
     }
@@ -303,7 +293,7 @@ impl<O: Outside> Member<O> {
             .filter(|sid| to == Successor::Preferred(*sid) || !self.trees.is_suspect(*sid))
             .max_by_key(|sid| (to == Successor::Preferred(*sid), !handover.drains.may_drain(*sid), *sid));
         if let Some(sid) = successor {
-            handover.announce(out, Zxid(NAMES.start + sid.0));
+            handover.announce(out, sid);
             self.follow_up(out, |peer, _, effects| peer.turn_to(sid, effects));
         }
         true
@@ -317,8 +307,6 @@ impl<O: Outside> Member<O> {
     /// Returns whether `successor` and a quorum would act on its name.
     fn may_name(&self, successor: Sid, takes_part: impl Fn(Sid) -> bool) -> bool {
         let would_follow = |sid| takes_part(sid) || sid == self.config.sid && self.ending.is_none();
-        (0..NAMES.end - NAMES.start).contains(&successor.0)
-            && takes_part(successor)
-            && self.peer.members().all_quorums(would_follow)
+        Signal::Successor(successor).fits() && takes_part(successor) && self.peer.members().all_quorums(would_follow)
     }
 }

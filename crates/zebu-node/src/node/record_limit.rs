@@ -7,13 +7,10 @@
 use alloc::collections::BTreeMap;
 
 use zebu_proto::Sid;
-use zebu_proto::quorum::{LearnerInfo, QuorumPacket};
+use zebu_proto::quorum::LearnerInfo;
 
 use super::Node;
 use crate::connection::Connection;
-
-/// The bits of the protocol version that state the limit. 1 stands for the common limit, and each step doubles it.
-const LIMIT_BITS: i32 = 0xf;
 
 /// The longest records that this server and the other voters accept.
 pub(super) struct RecordLimits {
@@ -32,20 +29,10 @@ impl RecordLimits {
         }
     }
 
-    /// Rounds down. The result still covers the transactions of a leader with the same setting, which have at most half
-    /// of the limit.
-    fn bits(&self) -> i32 {
-        let times = QuorumPacket::record_bytes_max(self.frame_bytes_max) / QuorumPacket::RECORD_BYTES_COMMON;
-        (times.ilog2().cast_signed() + 1).min(LIMIT_BITS)
-    }
-
-    fn note(&mut self, sid: Sid, protocol_version: i32) {
-        match protocol_version & LIMIT_BITS {
-            0 => self.voters.remove(&sid),
-            bits => {
-                let bytes = QuorumPacket::RECORD_BYTES_COMMON.saturating_mul(1 << (bits - 1));
-                self.voters.insert(sid, bytes)
-            }
+    fn note(&mut self, follower: &LearnerInfo) {
+        match follower.record_limit() {
+            None => self.voters.remove(&follower.sid),
+            Some(bytes) => self.voters.insert(follower.sid, bytes),
         };
     }
 
@@ -57,16 +44,15 @@ impl RecordLimits {
 }
 
 impl<C: Connection> Node<C> {
-    /// Returns the bits of a learner's protocol version that state the longest record that this server accepts.
-    #[must_use]
-    pub fn record_limit_bits(&self) -> i32 {
-        self.common.record_limits.bits()
+    /// States in a learner's first message the longest record that this server accepts.
+    pub fn state_record_limit(&self, info: &mut LearnerInfo) {
+        info.state_record_limit(self.common.record_limits.frame_bytes_max);
     }
 
     /// Takes note of the limit that a follower has stated, and forgets those of servers that are not voters.
     pub fn note_record_limit(&mut self, follower: &LearnerInfo, is_voter: impl Fn(Sid) -> bool) {
         let limits = &mut self.common.record_limits;
-        limits.note(follower.sid, follower.protocol_version);
+        limits.note(follower);
         limits.voters.retain(|sid, _| is_voter(*sid));
         self.common.settings.txn_bytes_max = limits.txn_bytes_max();
     }
@@ -74,17 +60,28 @@ impl<C: Connection> Node<C> {
 
 #[cfg(test)]
 mod tests {
+    use zebu_proto::quorum::ConfigVersion;
+
     use super::*;
+
+    fn follower(sid: i64, setting: Option<usize>) -> LearnerInfo {
+        let mut info = LearnerInfo::new(Sid(sid), ConfigVersion(0));
+        info.protocol_version |= 0x7000;
+        if let Some(setting) = setting {
+            info.state_record_limit(setting);
+        }
+        info
+    }
 
     #[test]
     fn only_a_voter_with_a_lower_setting_limits_the_leader() {
         for setting in [1000, 1 << 20, 31 << 20, (32 << 20) + 1, 100_000_000, 0x7fff_ffff] {
             let mut leader = RecordLimits::new(setting);
-            leader.note(Sid(2), 0x1_0000 | RecordLimits::new(setting).bits());
+            leader.note(&follower(2, Some(setting)));
             assert_eq!(leader.txn_bytes_max(), setting);
-            leader.note(Sid(3), 0x1_0000 | RecordLimits::new(1000).bits());
+            leader.note(&follower(3, Some(1000)));
             assert_eq!(leader.txn_bytes_max(), setting.min(32 << 20));
-            leader.note(Sid(3), 0x1_7000);
+            leader.note(&follower(3, None));
             assert_eq!(leader.txn_bytes_max(), setting, "an earlier release states nothing");
         }
     }

@@ -6,29 +6,10 @@
 mod disk;
 mod memory;
 
+pub use zebu_proto::quorum::Shortage;
+
 pub use self::disk::{DiskState, SinceSnapshot, Volume};
 pub use self::memory::{MemoryShares, MemoryUse};
-
-/// What a server or an ensemble lacks. Each level refuses everything that the levels before it refuse. Reads are served
-/// at all levels, and existing sessions continue and end as usual.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Shortage {
-    /// There is enough room.
-    #[default]
-    None,
-    /// Memory is nearly used up. Writes that make the tree larger are refused.
-    Memory,
-    /// Only the reserve of the disk is left. All writes except deletes are refused.
-    Disk,
-    /// The reserve is used up too. A client that deletes a node or opens a session loses its connection, and so tries
-    /// again later.
-    Exhausted,
-}
-
-impl Shortage {
-    /// All levels, in ascending order.
-    pub const ALL: [Self; 4] = [Self::None, Self::Memory, Self::Disk, Self::Exhausted];
-}
 
 /// The room that a server has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

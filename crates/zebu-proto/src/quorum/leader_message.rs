@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use super::learner_message::epoch_of;
 use super::packet::encode_packet;
-use super::{PROTOCOL_VERSION, PacketType, QuorumPacket, Testimony};
-use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
+use super::{PROTOCOL_VERSION, PacketType, QuorumPacket, Resumption, Signal, Testimony};
+use crate::jute::{DecodeError, DecodeErrorKind, Write};
 use crate::{Epoch, SessionId, Sid, Zxid};
 
 /// A message to a learner. Transactions and configurations remain serialized, as bytes of type `B`.
@@ -108,21 +108,6 @@ pub enum LeaderMessage<B> {
     Sync,
 }
 
-/// The place in the history at which a leader has given a session to a new connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Resumption {
-    /// The session's transactions up to this one belong to its earlier connections.
-    pub since: Zxid,
-    /// The last write of the earlier connections that the leader has not applied yet, or [`Zxid::ZERO`].
-    pub last_write: Zxid,
-    /// Whether the history up to `since` shows that the session has moved.
-    pub is_recorded: bool,
-}
-
-impl Resumption {
-    const BYTES: usize = 17;
-}
-
 impl<'a> LeaderMessage<&'a [u8]> {
     /// Decodes a packet. Bytes after the last field are ignored, as in Java.
     ///
@@ -188,17 +173,10 @@ impl<B> LeaderMessage<B> {
                 let mut reader = packet.data_reader("data of REVALIDATE")?;
                 let session = SessionId(reader.long("session of REVALIDATE")?);
                 let valid = reader.bool("validity of REVALIDATE")?;
-                let rest = reader.rest();
-                if !valid || rest.len() < Resumption::BYTES {
-                    return Ok(Self::Revalidate { session, valid });
+                match Resumption::decode(&mut reader).filter(|_| valid) {
+                    Some(resumption) => Self::Resumed { session, resumption },
+                    None => Self::Revalidate { session, valid },
                 }
-                let mut reader = Reader::new(rest);
-                let resumption = Resumption {
-                    since: Zxid(reader.long("zxid of REVALIDATE")?),
-                    last_write: Zxid(reader.long("last write of REVALIDATE")?),
-                    is_recorded: reader.bool("record of REVALIDATE")?,
-                };
-                Self::Resumed { session, resumption }
             }
             Some(PacketType::Sync) => Self::Sync,
             Some(
@@ -268,6 +246,12 @@ impl<B> LeaderMessage<B> {
     }
 }
 
+impl<B> From<Signal> for LeaderMessage<B> {
+    fn from(signal: Signal) -> Self {
+        Self::Ping { zxid: signal.encode() }
+    }
+}
+
 impl<B: AsRef<[u8]>> LeaderMessage<B> {
     /// Appends the packet as Java ZooKeeper sends it.
     pub fn encode(&self, out: &mut impl Write) {
@@ -308,13 +292,7 @@ impl<B: AsRef<[u8]>> LeaderMessage<B> {
                 encode_packet(out, kind, Zxid(-1), Some(&pieces));
             }
             Self::Resumed { session, resumption } => {
-                let pieces: [&[u8]; 5] = [
-                    &session.0.to_be_bytes(),
-                    &[1],
-                    &resumption.since.0.to_be_bytes(),
-                    &resumption.last_write.0.to_be_bytes(),
-                    &[u8::from(resumption.is_recorded)],
-                ];
+                let pieces: [&[u8]; 3] = [&session.0.to_be_bytes(), &[1], &resumption.encode()];
                 encode_packet(out, kind, Zxid(-1), Some(&pieces));
             }
             Self::Sync => encode_packet(out, kind, Zxid::ZERO, None),

@@ -1,6 +1,6 @@
 //! The payload of a learner's first packet.
 
-use super::{ConfigVersion, Introduction, PROTOCOL_VERSION};
+use super::{Capability, ConfigVersion, Introduction, PROTOCOL_VERSION};
 use crate::Sid;
 use crate::jute::{DecodeError, Reader, Write};
 
@@ -33,6 +33,17 @@ impl LearnerInfo {
             config_version: Some(config_version),
             introduction: None,
         }
+    }
+
+    /// Returns whether the learner has set the bit of `capability`.
+    #[must_use]
+    pub const fn has(&self, capability: Capability) -> bool {
+        self.protocol_version & capability as i32 != 0
+    }
+
+    /// Sets the bit of `capability`.
+    pub const fn offer(&mut self, capability: Capability) {
+        self.protocol_version |= capability as i32;
     }
 
     /// Reads the payload. Bytes after the last complete field are ignored, as in Java.

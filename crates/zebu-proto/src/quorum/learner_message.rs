@@ -4,7 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use super::packet::{encode_authinfo, encode_head, encode_packet, encode_pieces};
-use super::{LearnerInfo, PacketType, QuorumPacket};
+use super::{LearnerInfo, PacketType, QuorumPacket, Signal, TreeReport};
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
 use crate::{Epoch, Id, SessionId, Xid, Zxid};
 
@@ -23,20 +23,6 @@ pub struct SessionTouch {
 impl SessionTouch {
     /// Size on the wire, in bytes.
     const BYTES: usize = 12;
-}
-
-/// The zxid of the pings that carry a [`TreeReport`].
-const TREE_REPORT: Zxid = Zxid(i64::MIN + (1 << 57));
-
-/// What a learner says about its tree.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct TreeReport {
-    /// The last transaction in the tree.
-    pub zxid: Zxid,
-    /// The tree's digest; 0 if there is none to compare.
-    pub digest: u64,
-    /// The first transaction whose digest this tree did not have, unless a comparison has cleared the tree since.
-    pub first_mismatch: Option<Zxid>,
 }
 
 /// A message from a follower or observer. Requests remain serialized, as bytes of type `B`.
@@ -150,13 +136,8 @@ impl<B> LearnerMessage<B> {
                 current_epoch: current_epoch(packet.data_reader("data of ACKEPOCH")?)?,
             },
             Some(PacketType::Ack) => Self::Ack { zxid: packet.zxid },
-            Some(PacketType::Ping) if packet.zxid == TREE_REPORT => {
-                let mut reader = packet.data_reader("data of PING")?;
-                Self::Tree(TreeReport {
-                    zxid: Zxid(reader.long("zxid of the tree")?),
-                    digest: reader.long("digest of the tree")?.cast_unsigned(),
-                    first_mismatch: Some(Zxid(reader.long("first mismatch")?)).filter(|zxid| *zxid != NO_ZXID),
-                })
+            Some(PacketType::Ping) if packet.zxid == TreeReport::ZXID => {
+                Self::Tree(TreeReport::decode(packet.data_reader("data of PING")?)?)
             }
             Some(PacketType::Ping) => Self::Ping {
                 zxid: packet.zxid,
@@ -214,6 +195,13 @@ impl<B> LearnerMessage<B> {
     }
 }
 
+impl<B> From<Signal> for LearnerMessage<B> {
+    fn from(signal: Signal) -> Self {
+        let (zxid, sessions) = (signal.encode(), Vec::new());
+        Self::Ping { zxid, sessions }
+    }
+}
+
 impl<B: AsRef<[u8]>> LearnerMessage<B> {
     /// Appends the packet to `out`, in the format that Java ZooKeeper uses.
     pub fn encode(&self, out: &mut impl Write) {
@@ -241,11 +229,7 @@ impl<B: AsRef<[u8]>> LearnerMessage<B> {
                 }
                 encode_authinfo(out, None);
             }
-            Self::Tree(report) => {
-                let (zxid, digest) = (report.zxid.0.to_be_bytes(), report.digest.to_be_bytes());
-                let mismatch = report.first_mismatch.unwrap_or(NO_ZXID).0.to_be_bytes();
-                encode_packet(out, kind, TREE_REPORT, Some(&[&zxid, &digest, &mismatch]));
-            }
+            Self::Tree(report) => encode_packet(out, kind, TreeReport::ZXID, Some(&[report.encode().as_flattened()])),
             Self::Revalidate { session, timeout_ms } => {
                 let pieces: [&[u8]; 2] = [&session.0.to_be_bytes(), &timeout_ms.to_be_bytes()];
                 encode_packet(out, kind, NO_ZXID, Some(&pieces));

@@ -8,7 +8,7 @@
 //! | quorum | consecutive [`QuorumPacket`]s; a SNAP packet is followed by a snapshot with no length prefix ([`SnapshotStream`]) | [`LearnerMessage`], [`LeaderMessage`] |
 //!
 //! A [`QuorumConfig`] lists the servers and defines the quorums. It appears as text in both protocols and in the
-//! configuration files.
+//! configuration files. All that zebu adds to these protocols is in `extension.rs`.
 //!
 //! The decoders read from a stream: they take the bytes received so far and return `Ok(None)` if a message is
 //! incomplete. Lengths are checked as soon as they arrive, and never determine the size of an allocation. Transactions
@@ -16,7 +16,7 @@
 
 mod address;
 mod config;
-mod identity;
+mod extension;
 mod initial_message;
 mod leader_message;
 mod learner_info;
@@ -27,11 +27,11 @@ mod snapshot_stream;
 
 pub use address::HostPort;
 pub use config::{ChangeError, ConfigTextError, ConfigVersion, Member, MemberAddress, QuorumConfig, Role};
-pub use identity::{CommitMark, EnsembleId, EnsembleIdentity, Firmness, IdentityRecord, Introduction, Testimony};
+pub use extension::*;
 pub use initial_message::{ConnectionVersion, INITIAL_ADDRESS_BYTES_MAX, InitialMessage, InitialMessageError};
-pub use leader_message::{LeaderMessage, Resumption};
+pub use leader_message::LeaderMessage;
 pub use learner_info::LearnerInfo;
-pub use learner_message::{LearnerMessage, SessionTouch, TreeReport};
+pub use learner_message::{LearnerMessage, SessionTouch};
 pub use notification::{
     ELECTION_FRAME_BYTES_MAX, ElectionMessage, NO_PROPOSAL, Notification, PeerState, Vote, election_frame,
 };

@@ -14,11 +14,6 @@ use core::cmp::Reverse;
 use super::*;
 use crate::leader::Times;
 
-/// The round in the notifications of a server that withholds its candidacy. The round is earlier than any real one, so
-/// every server replies and none counts the vote. An empty vote would make Java servers with hierarchical quorums throw
-/// an exception.
-pub(super) const ASKING_ROUND: i64 = -1;
-
 /// Bounds of the time that a winner gets at its first attempt. Between them, the time is an eighth of `initLimit`: 2.5
 /// seconds with the usual settings. A healthy winner needs two syncs.
 const PATIENCE_MS_MIN: u64 = 1000;
