@@ -17,7 +17,7 @@
 //!
 //! * The file may be encoded in UTF-8, UTF-16 or ISO 8859-1, since editors use all three. Java reads every file as ISO
 //!   8859-1 and may therefore have created a data directory with another name; zebu finds this directory
-//!   (`folders.rs`).
+//!   (`load/folders.rs`).
 //! * Ten four-letter commands are allowed by default instead of one, because they change nothing
 //!   ([`FourLetterWords::harmless`]).
 //! * Java reads a few settings, such as `jute.maxbuffer`, only from a system property. zebu also accepts them in
@@ -28,62 +28,36 @@
 //! * A standalone server without a client port is refused; Java starts a server that no client can reach. If a member
 //!   of an ensemble has no client port, zebu opens a free port on the loopback address; Java opens none.
 //!
-//! Start reading in `table/`, which lists every key with its meaning and its parser. `settings.rs` selects the
-//! effective value of a key that is set several times. `reading.rs` assembles the configuration and checks values
-//! against each other. The result is a [`Config`] (`server.rs`). Loading opens no ports, and reads only configuration
-//! files, `myid`, and the names of data directories. `dynamic_files.rs` writes the member list after it has changed.
+//! Each folder imports only those after it: `load/`, `sources/`, `table/`, `model/`. Start reading in `table/`, which lists
+//! every key with its meaning and its parser. `sources/settings.rs` selects the effective value of a key that is set
+//! several times. `load/reading.rs` assembles the [`Config`] and checks values against each other. Loading opens no ports,
+//! and reads only configuration files, `myid`, and the names of data directories. [`dynamic_files`] writes the member list.
 
-pub mod account;
-mod admin;
-mod apply;
-mod console;
-mod draft;
-pub mod dynamic_files;
-mod error;
-mod explain;
-mod folders;
-pub mod jaas;
-mod members;
-mod metrics;
-mod nearest;
-mod notice;
-mod observing;
-mod one_line;
-mod protection;
-mod reading;
-mod redacted;
-mod replace;
-mod sections;
-mod security;
-mod server;
-mod settings;
-mod shell;
-mod system;
+mod load;
+mod model;
+mod sources;
 mod table;
-mod text;
-mod tls;
-mod value;
-mod words;
 
 #[cfg(test)]
 mod tests;
 
-pub use admin::Admin;
-pub use console::ConsoleNodes;
-pub use error::ConfigError;
-pub use explain::{ExplainedSetting, Explanation, SettingState, explain};
-pub use metrics::{MetricNames, Metrics};
-pub use notice::{Level, Notice, NoticeKind, Place};
-pub use observing::{Audit, Log, LogFormat, Spans};
-pub use reading::tls_of_client;
-pub use reading::{preferred, resolve};
-pub use redacted::redacted_file;
-pub use sections::{
+pub use load::explain::{ExplainedSetting, Explanation, SettingState, explain};
+pub use load::reading::tls_of_client;
+pub use model::address::{preferred, resolve};
+pub use model::admin::{Admin, ConsoleNodes};
+pub use model::error::ConfigError;
+pub use model::metrics::{MetricNames, Metrics};
+pub use model::notice::{Level, Notice, NoticeKind, Place};
+pub use model::observing::{Audit, Log, LogFormat, Spans};
+pub use model::sections::{
     Auth, ConnectionThrottle, ContainerSweep, Ensemble, LargeRequests, Limits, Listen, Notifications, PeerConnections,
     Purge, RequestThrottle, Sessions, SnapshotCompression, Storage, SuperDigest, Znodes,
 };
-pub use security::{ClientTls, Kerberos, QuorumSasl, QuorumTls, Sasl};
-pub use server::Config;
-pub use system::SystemProperties;
-pub use words::FourLetterWords;
+pub use model::security::{ClientTls, Kerberos, QuorumSasl, QuorumTls, Sasl};
+pub use model::server::Config;
+pub use model::words::FourLetterWords;
+pub use model::{account, jaas};
+pub use sources::dynamic_files;
+pub use sources::redacted::redacted_file;
+pub use sources::system::SystemProperties;
 pub use zebu_proto::DigestAlgorithm;

@@ -2,8 +2,8 @@
 
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
-use crate::console::ConsoleNodes;
-use crate::value::{INT_MAX, Set};
+use crate::model::admin::ConsoleNodes;
+use crate::table::value::{INT_MAX, Set};
 
 /// Parses `admin.commandURL`, the URL prefix for admin commands. The prefix does not apply to other admin pages, such
 /// as `/console`.

@@ -4,9 +4,9 @@ use zebu_proto::DigestAlgorithm;
 
 use super::PropertyName::Prefixed;
 use super::{Key, flag, nothing, switch, text, used};
-use crate::sections::SuperDigest;
-use crate::tls::items;
-use crate::value::Set;
+use crate::model::sections::SuperDigest;
+use crate::table::tls_draft::items;
+use crate::table::value::Set;
 
 /// The supported authentication providers, as listed in error messages. They are the ones built into Java ZooKeeper.
 /// The server refuses to start if any other provider is configured, because ignoring the provider would leave data

@@ -8,8 +8,8 @@ use zebu_proto::quorum::Role;
 use super::Meaning::Membership;
 use super::PropertyName::{Bare, FileOnly, Prefixed, PrefixedOrBare, Stronger};
 use super::{Key, flag, not_yet_but, nothing, row, used};
-use crate::sections::{self, PeerConnections};
-use crate::value::{INT_MAX, Set};
+use crate::model::sections::{self, PeerConnections};
+use crate::table::value::{INT_MAX, Set};
 
 const TICKS: &str = "ticks";
 const NEVER_WAITS: &str = "zebu never blocks on a socket";

@@ -4,9 +4,9 @@
 use super::PropertyName::FileOnly;
 use super::tls::{FORMATS, KEY_STORE, TRUST_STORE, VERSIONS, password, path};
 use super::{Key, flag, nothing, text, used};
-use crate::metrics::MetricNames;
-use crate::tls::{items, store_format, versions};
-use crate::value::Set;
+use crate::model::metrics::MetricNames;
+use crate::table::tls_draft::{items, store_format, versions};
+use crate::table::value::Set;
 
 const NO_QUEUE: &str = "metrics are not queued";
 

@@ -2,13 +2,15 @@
 //!
 //! Source: `QuorumPeerConfig.parseProperties` and the classes that read system properties, releases 3.5 to 3.9.
 
-use crate::draft::Draft;
-use crate::value::Set;
+use crate::table::draft::Draft;
+use crate::table::value::Set;
 
 mod admin;
 mod auth;
+pub(crate) mod draft;
 mod ensemble;
 mod metrics;
+pub(crate) mod nearest;
 mod observing;
 mod operations;
 mod sasl;
@@ -16,6 +18,8 @@ mod server;
 mod spellings;
 mod storage;
 mod tls;
+mod tls_draft;
+pub(crate) mod value;
 
 /// A row in the key table.
 pub(crate) struct Key {

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::PropertyName::Prefixed;
 use super::{Key, flag, not_yet_but, used};
-use crate::observing::{LogFormat, spans_endpoint};
-use crate::value::{INT_MAX, LONG_MAX, Set};
+use crate::model::observing::{LogFormat, spans_endpoint};
+use crate::table::value::{INT_MAX, LONG_MAX, Set};
 
 /// Converts a value to a path. An empty value means that no path is set.
 fn path(text: &str) -> Option<PathBuf> {

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, switch, text, used};
-use crate::draft::Draft;
-use crate::value::Set;
+use crate::table::draft::Draft;
+use crate::table::value::Set;
 
 /// Text of the notice for SASL settings that were proposed for ZooKeeper but never released. These settings have no
 /// effect, yet many configuration files contain them.

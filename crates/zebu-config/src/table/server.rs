@@ -5,8 +5,8 @@ use std::num::NonZeroU64;
 
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, nothing_checked, used};
-use crate::sections::LargeRequests;
-use crate::value::{INT_MAX, LONG_MAX, Set};
+use crate::model::sections::LargeRequests;
+use crate::table::value::{INT_MAX, LONG_MAX, Set};
 
 const MS: &str = "milliseconds";
 const THREADS: &str = "zebu chooses its threads itself";

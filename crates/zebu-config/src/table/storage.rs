@@ -4,8 +4,8 @@ use std::num::NonZeroU64;
 
 use super::PropertyName::{FileOnly, Prefixed, PrefixedOrBare};
 use super::{Key, flag, nothing_checked, used};
-use crate::sections::SnapshotCompression;
-use crate::value::{INT_MAX, LONG_MAX, Set, interval_in_hours};
+use crate::model::sections::SnapshotCompression;
+use crate::table::value::{INT_MAX, LONG_MAX, Set, interval_in_hours};
 
 const MS: &str = "milliseconds";
 const FLUSH: &str = "a flush begins as soon as the last one has ended, and takes every write that has arrived by then";

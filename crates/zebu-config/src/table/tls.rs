@@ -8,9 +8,9 @@ use zebu_proto::Secret;
 
 use super::PropertyName::{Bare, FileOnly, Prefixed};
 use super::{Key, flag, nothing, switch, text, used};
-use crate::security::QuorumTls;
-use crate::tls::{client_auth, items, store_format, versions, versions_of_context};
-use crate::value::{INT_MAX, Set};
+use crate::model::security::QuorumTls;
+use crate::table::tls_draft::{client_auth, items, store_format, versions, versions_of_context};
+use crate::table::value::{INT_MAX, Set};
 
 const RELOAD: &str = "zebu always reads key and trust stores again when their files change";
 const NO_CLASSES: &str = "nothing, because zebu cannot load Java classes; name key and trust store instead";

@@ -7,7 +7,8 @@ use zebu_proto::Sid;
 use zebu_proto::quorum::Role;
 
 use super::{load, strip, whole_refusal};
-use crate::sections::{limit32, limit64};
+use crate::load::reading;
+use crate::model::sections::{limit32, limit64};
 use crate::*;
 
 /// The sample file from ZooKeeper's releases and Debian's package. The data directory is changed to a nonexistent path,

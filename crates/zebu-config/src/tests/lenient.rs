@@ -1,7 +1,7 @@
 //! Tests invalid values for which Java ZooKeeper uses the default. zebu does the same, and adds a notice.
 
 use super::{MINIMUM, load_lines, load_with};
-use crate::sections::limit32;
+use crate::model::sections::limit32;
 use crate::*;
 
 #[test]

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::{load_lines, load_with};
-use crate::sections::limit32;
+use crate::model::sections::limit32;
 use crate::*;
 
 const TEXT: &str = "clientPort=2181\ndataDir=/d\n";

@@ -4,6 +4,7 @@
 use std::fs;
 use std::path::Path;
 
+use crate::load::reading;
 use crate::*;
 
 /// Loads a configuration that contains `lines`, for a member of a three-server ensemble. Returns the notices or the

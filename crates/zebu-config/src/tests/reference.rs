@@ -8,8 +8,8 @@ use zebu_testkit::generated_page::{self, path_of};
 
 use super::inventory::DEFAULTS;
 use super::{MINIMUM, try_load};
+use crate::table::value::Set;
 use crate::table::{DEFAULTS_OF_JAVA, Key, Meaning, by_key, keys, security_keys};
-use crate::value::Set;
 use crate::{Config, SystemProperties};
 
 /// Placeholder shown in the documentation for a key that has no default value.

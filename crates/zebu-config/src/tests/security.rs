@@ -1,10 +1,11 @@
 //! Tests how TLS and SASL settings are parsed. The checks for missing key stores and similar mistakes are tested in
-//! `protection.rs`.
+//! `load/protection.rs`.
 
 use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};
 
 use super::{MINIMUM, in_file, strip};
-use crate::sections::limit32;
+use crate::load::reading;
+use crate::model::sections::limit32;
 use crate::*;
 
 /// Reads a configuration file that consists of the lines in `MINIMUM` followed by `text`. Skips the final security

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{MINIMUM, strip};
-use crate::sections::limit32;
+use crate::model::sections::limit32;
 use crate::*;
 
 /// Loads a minimal `zoo.cfg` from a directory that also contains `files`, given as (name, contents) pairs.

@@ -1,7 +1,7 @@
 //! Tests that each key changes exactly one configuration field.
 
 use super::{Loaded, MINIMUM, load_lines, load_with};
-use crate::sections::{limit32, limit64};
+use crate::model::sections::{limit32, limit64};
 use crate::table::{self, Meaning, keys};
 use crate::*;
 

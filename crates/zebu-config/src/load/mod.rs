@@ -1,0 +1,8 @@
+//! Builds a configuration from its sources, checks it, and explains it.
+
+mod apply;
+pub(crate) mod explain;
+mod folders;
+mod members;
+mod protection;
+pub(crate) mod reading;
