@@ -1,7 +1,7 @@
 //! Stand-ins for observers. They put the same load on a leader as real observers on other machines, but barely compete
 //! with it for CPU time, because they only count the transactions they receive.
 //!
-//! Source: `org.apache.zookeeper.server.quorum.Learner`, and the `jute` record `QuorumPacket`.
+//! Source: `org.apache.zookeeper.server.quorum.Learner`.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -10,17 +10,8 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 use zebu_load::BenchError;
-
-const ACK: i32 = 3;
-const PING: i32 = 5;
-const INFORM: i32 = 8;
-const NEWLEADER: i32 = 10;
-const UPTODATE: i32 = 12;
-const SNAP: i32 = 15;
-const OBSERVERINFO: i32 = 16;
-const LEADERINFO: i32 = 17;
-const ACKEPOCH: i32 = 18;
-const PROTOCOL: i32 = 0x1_0000;
+use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumPacket};
+use zebu_proto::{Epoch, Sid, Zxid};
 
 /// Interval between reads of each socket. Waking up for every packet would take CPU time from the leader.
 const READ_INTERVAL: Duration = Duration::from_millis(10);
@@ -59,7 +50,7 @@ impl Observers {
     pub fn run(&self) -> Result<Outcome, BenchError> {
         let mut observers = Vec::new();
         for sid in (self.first_sid..).take(self.reading + self.stalled) {
-            observers.push(Observer::connect(self.leader, sid, self.zxid).map_err(BenchError::Socket)?);
+            observers.push(Observer::connect(self.leader, Sid(sid), Zxid(self.zxid)).map_err(BenchError::Socket)?);
         }
         let mut buffer = Vec::new();
         let end = Instant::now() + self.duration;
@@ -81,7 +72,7 @@ impl Observers {
 struct Observer {
     socket: TcpStream,
     /// The last zxid that this stand-in claims to have.
-    zxid: i64,
+    zxid: Zxid,
     /// A partial packet, kept until the rest arrives.
     partial: Vec<u8>,
     is_synchronized: bool,
@@ -89,7 +80,7 @@ struct Observer {
 }
 
 impl Observer {
-    fn connect(leader: SocketAddr, sid: i64, zxid: i64) -> io::Result<Self> {
+    fn connect(leader: SocketAddr, sid: Sid, zxid: Zxid) -> io::Result<Self> {
         let mut observer = Self {
             socket: TcpStream::connect(leader)?,
             zxid,
@@ -97,13 +88,8 @@ impl Observer {
             is_synchronized: false,
             transactions: 0,
         };
-        let config_version = 0_i64;
-        let info = [
-            &sid.to_be_bytes()[..],
-            &PROTOCOL.to_be_bytes(),
-            &config_version.to_be_bytes(),
-        ];
-        observer.send(OBSERVERINFO, 0, &info.concat())?;
+        let info = LearnerInfo::new(sid, ConfigVersion(0));
+        observer.send(&LearnerMessage::info(true, Epoch(0), info))?;
         observer.socket.set_nonblocking(true)?;
         Ok(observer)
     }
@@ -122,8 +108,8 @@ impl Observer {
             };
             buffer[..kept].copy_from_slice(&self.partial);
             let mut rest = &buffer[..kept + count];
-            while let Some((kind, zxid, length)) = first_packet(rest) {
-                self.answer(kind, zxid)?;
+            while let Some((packet, length)) = QuorumPacket::decode(rest, usize::MAX).map_err(io::Error::other)? {
+                self.answer(LeaderMessage::decode(&packet).map_err(io::Error::other)?)?;
                 rest = &rest[length..];
             }
             rest.clone_into(&mut self.partial);
@@ -133,60 +119,31 @@ impl Observer {
         }
     }
 
-    fn answer(&mut self, kind: i32, zxid: i64) -> io::Result<()> {
-        match kind {
-            LEADERINFO => self.send(ACKEPOCH, self.zxid, &self.zxid.to_be_bytes()[..4])?,
-            SNAP => return Err(io::Error::other("the leader sends its tree: give its last zxid")),
-            NEWLEADER => self.send(ACK, zxid, &[])?,
-            UPTODATE => self.is_synchronized = true,
-            PING => self.send(PING, zxid, &[])?,
-            INFORM => self.transactions += 1,
+    fn answer(&mut self, message: LeaderMessage<&[u8]>) -> io::Result<()> {
+        match message {
+            LeaderMessage::LeaderInfo { .. } => self.send(&LearnerMessage::AckEpoch {
+                last_zxid: self.zxid,
+                current_epoch: Some(self.zxid.epoch()),
+            })?,
+            LeaderMessage::Snap { .. } => {
+                return Err(io::Error::other("the leader sends its tree: give its last zxid"));
+            }
+            LeaderMessage::NewLeader { epoch, .. } => {
+                let zxid = Zxid::epoch_start(epoch);
+                self.send(&LearnerMessage::Ack { zxid })?;
+            }
+            LeaderMessage::UpToDate => self.is_synchronized = true,
+            LeaderMessage::Ping { zxid } => {
+                let sessions = Vec::new();
+                self.send(&LearnerMessage::Ping { zxid, sessions })?;
+            }
+            LeaderMessage::Inform { .. } => self.transactions += 1,
             _ => {}
         }
         Ok(())
     }
 
-    fn send(&mut self, kind: i32, zxid: i64, data: &[u8]) -> io::Result<()> {
-        let length = i32::try_from(data.len()).map_err(io::Error::other)?;
-        let no_identities = -1_i32;
-        let fields = [
-            &kind.to_be_bytes()[..],
-            &zxid.to_be_bytes(),
-            &length.to_be_bytes(),
-            data,
-            &no_identities.to_be_bytes(),
-        ];
-        self.socket.write_all(&fields.concat())
-    }
-}
-
-/// Returns the type, zxid and length of the first packet, or `None` if it is incomplete. In packets from a leader, the
-/// trailing list of identities is always empty.
-fn first_packet(bytes: &[u8]) -> Option<(i32, i64, usize)> {
-    let (kind, rest) = bytes.split_first_chunk()?;
-    let (zxid, rest) = rest.split_first_chunk()?;
-    let (length, rest) = rest.split_first_chunk()?;
-    // A negative length stands for no data.
-    let length = usize::try_from(i32::from_be_bytes(*length)).unwrap_or(0);
-    let after = rest.get(length + size_of::<i32>()..)?;
-    Some((
-        i32::from_be_bytes(*kind),
-        i64::from_be_bytes(*zxid),
-        bytes.len() - after.len(),
-    ))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn packets_are_recognized_only_when_they_are_complete() {
-        let ping = b"\0\0\0\x05\0\0\0\x01\0\0\0\x02\xff\xff\xff\xff\xff\xff\xff\xff";
-        let inform = b"\0\0\0\x08\0\0\0\x01\0\0\0\x03\0\0\0\x02ab\xff\xff\xff\xff";
-        for (bytes, kind, zxid) in [(&ping[..], PING, 0x1_0000_0002), (inform, INFORM, 0x1_0000_0003)] {
-            assert_eq!(first_packet(&[bytes, ping].concat()), Some((kind, zxid, bytes.len())));
-            assert!((0..bytes.len()).all(|end| first_packet(&bytes[..end]).is_none()));
-        }
+    fn send(&mut self, message: &LearnerMessage<&[u8]>) -> io::Result<()> {
+        self.socket.write_all(&message.to_vec())
     }
 }

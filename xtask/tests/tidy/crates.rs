@@ -83,7 +83,7 @@ const EDGES: &[(&str, &[&str])] = &[
             "zebu-recovery",
         ],
     ),
-    ("zebu-bench", &["zebu-tls", "zebu-client", "zebu-load"]),
+    ("zebu-bench", &["zebu-proto", "zebu-tls", "zebu-client", "zebu-load"]),
     ("zebu-examples", &["zebu-server"]),
     (
         "zebu-fuzz-targets",
