@@ -1,0 +1,162 @@
+//! Scenarios with a memory limit of 256 MiB.
+
+use std::thread;
+
+use std::fs;
+use std::io::Write as _;
+use std::process::Command;
+
+use zebu_testkit::process::Memory;
+use zebu_testkit::process::Process;
+
+use super::*;
+
+const LIMIT_MIB: u64 = 256;
+
+pub(super) const SCENARIOS: &[Scenario] = &[
+    scenario("small nodes fill the memory", ONE, |servers| nodes(servers, 1, 200)),
+    scenario("large nodes from many clients fill the memory", THREE, |servers| {
+        nodes(servers, 12, 500_000)
+    }),
+    scenario("values of changing sizes fill the memory", THREE, changing_sizes),
+    scenario("ulimit -d is found and kept", ONE, under_ulimit),
+    Scenario {
+        lines: &["memoryLimitInKb=262144", "snapCount=500"],
+        ..scenario("a full tree is overwritten during snapshots", THREE, overwrites)
+    },
+    scenario("watches fill the memory", ONE, watches),
+    scenario("the voter with the least memory bounds the tree", THREE, small_follower),
+];
+
+const fn scenario(name: &'static str, servers: &'static [Product], run: fn(&mut Servers) -> Result<()>) -> Scenario {
+    Scenario {
+        name,
+        servers,
+        volume_mib: 2000,
+        lines: &["memoryLimitInKb=262144"],
+        run,
+    }
+}
+
+/// Checks that a server's process has never been larger than its limit.
+fn check_peak(servers: &Servers, index: usize, limit_mib: u64) -> Result<()> {
+    let pid = servers.ensemble.members()[index].pid().context("no process")?;
+    let memory = Memory::of(pid)?;
+    // The kernel takes the pages of the program back before it ends a process.
+    let peak_mib = (memory.peak_kib - memory.files_kib) >> 10;
+    println!("  server {} took at most {peak_mib} MiB", index + 1);
+    ensure!(peak_mib < limit_mib, "the limit is {limit_mib} MiB");
+    Ok(())
+}
+
+fn nodes(servers: &mut Servers, clients: usize, bytes: usize) -> Result<()> {
+    let all = 0..servers.disks.len();
+    let addresses = &servers.ensemble.clients();
+    let shared = &*servers;
+    let fill = move |client: usize| {
+        shared.until("a create is refused", || {
+            let mut session = Session::open(addresses[client % addresses.len()], 20_000).ok()?;
+            until_refused(&mut session, |number| create(number * clients + client, bytes)).ok()
+        })
+    };
+    let count: usize = thread::scope(|scope| {
+        let writers: Vec<_> = (0..clients).map(|client| scope.spawn(move || fill(client))).collect();
+        let counts = writers
+            .into_iter()
+            .map(|writer| writer.join().expect("a writer does not panic"));
+        counts.sum::<Result<_>>()
+    })?;
+    for index in all.clone() {
+        servers.until_logged(index, "memory is nearly used up")?;
+        check_peak(servers, index, LIMIT_MIB)?;
+    }
+    all.clone().try_for_each(|index| servers.kill(index))?;
+    servers.ensemble.start()?;
+    send_all(&mut servers.session(0)?, (0..count / 2).map(delete))?;
+    all.into_iter().try_for_each(|index| {
+        servers.until_create_gives(index, 0)?;
+        check_peak(servers, index, LIMIT_MIB)
+    })
+}
+
+/// Fills the memory again and again, and deletes most nodes each time. What is left keeps memory from being reused.
+fn churn(session: &mut Session) -> Result<()> {
+    for (round, bytes) in [32_000, 300_000, 1_000_000, 5000].into_iter().enumerate() {
+        let first = round * 1_000_000;
+        let count = until_refused(session, |number| {
+            create(first + number, bytes - number * 7919 % (bytes / 2))
+        })?;
+        send_all(
+            session,
+            (first..first + count).filter(|number| number % 10 > 0).map(delete),
+        )?;
+    }
+    Ok(())
+}
+
+fn overwrites(servers: &mut Servers) -> Result<()> {
+    let mut session = servers.session(2)?;
+    let count = until_refused(&mut session, |number| create(number, 100_000))?;
+    // Backwards, so that a snapshot has to keep as many old values as possible.
+    for _ in 0..3 {
+        refused_of(&mut session, (0..count).rev().map(|number| set(number, 100_000)))?;
+    }
+    servers.until("a snapshot is completed", || {
+        (servers.count_in_log(2, "snapshot written") > 1).then_some(())
+    })?;
+    (0..3).try_for_each(|index| check_peak(servers, index, LIMIT_MIB))
+}
+
+fn changing_sizes(servers: &mut Servers) -> Result<()> {
+    churn(&mut servers.session(2)?)?;
+    (0..3).try_for_each(|index| check_peak(servers, index, LIMIT_MIB))
+}
+
+fn under_ulimit(servers: &mut Servers) -> Result<()> {
+    servers.kill(0)?;
+    let member = servers.ensemble.member(0);
+    let file = member.folder().join("zoo.cfg");
+    fs::write(&file, fs::read_to_string(&file)?.replace("memoryLimitInKb", "#"))?;
+    let (plain, mut limited) = (member.command()?, Command::new("prlimit"));
+    limited
+        .arg(format!("--data={}", LIMIT_MIB * MIB))
+        .arg(plain.get_program())
+        .args(plain.get_args());
+    let _server = Process::spawn("zebu", &mut limited, &member.log())?;
+    churn(&mut servers.session(0)?)
+}
+
+fn watches(servers: &mut Servers) -> Result<()> {
+    const EXISTS: i32 = 3;
+    let watch = |number: usize| Op::Odd {
+        number: EXISTS,
+        body: [&200_i32.to_be_bytes()[..], format!("/{number:0199}").as_bytes(), &[1]].concat(),
+    };
+    let mut greedy = servers.session(0)?;
+    until_refused(&mut greedy, watch)?;
+    servers.until_logged(0, "new watches are refused")?;
+    let mut modest = servers.session(0)?;
+    modest.must(&create(0, 0))?;
+    modest.must(&Op::GetAndWatch("/0".into()))?;
+    greedy.must(&Op::Get("/0".into()))?;
+    check_peak(servers, 0, LIMIT_MIB)
+}
+
+fn small_follower(servers: &mut Servers) -> Result<()> {
+    servers.kill(0)?;
+    let file = servers.ensemble.member(0).folder().join("zoo.cfg");
+    writeln!(
+        fs::OpenOptions::new().append(true).open(file)?,
+        "memoryLimitInKb=131072"
+    )?;
+    servers.ensemble.start()?;
+    servers.until_create_gives(0, 0)?;
+    let mut session = servers.session(2)?;
+    until_refused(&mut session, |number| create(number, 1000))?;
+    let root = Op::Get("/".into());
+    ensure!(
+        servers.session(0)?.must(&root)? == session.must(&root)?,
+        "the follower lacks nodes"
+    );
+    check_peak(servers, 0, LIMIT_MIB / 2)
+}
