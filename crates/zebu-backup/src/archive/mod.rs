@@ -27,7 +27,7 @@ use self::manifest::{Checksum, MANIFEST, Manifest};
 pub(crate) use self::manifest::{LastTxn, Origin, Witness};
 pub use self::manifest::{Mark, Part, Span};
 use self::objects::{Entry, Objects};
-pub use self::target::Target;
+pub use self::target::{StoreOptions, Target};
 pub(crate) use self::writer::Writer;
 
 /// A backup, as it was when it was opened.

@@ -20,7 +20,18 @@ pub enum Target {
         bucket: String,
         /// Empty, or ends with a slash.
         prefix: String,
+        /// What the environment does not say.
+        options: Box<StoreOptions>,
     },
+}
+
+/// Choices about a bucket for which the AWS tools have no variable.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct StoreOptions {
+    /// Whether the metadata service of an EC2 instance may be asked, if nothing else names credentials.
+    pub uses_instance_role: bool,
+    /// The id, alias or ARN of the key with which the store encrypts what is written.
+    pub kms_key: Option<String>,
 }
 
 impl Target {
@@ -56,7 +67,25 @@ impl Target {
         Ok(Self::S3 {
             bucket: bucket.to_owned(),
             prefix: names.flat_map(|name| [name, "/"]).collect(),
+            options: Box::default(),
         })
+    }
+
+    /// Sets the options of a bucket.
+    ///
+    /// # Errors
+    /// If they ask for the encryption of a folder.
+    pub fn with(mut self, chosen: StoreOptions) -> Result<Self, ArchiveError> {
+        match &mut self {
+            Self::S3 { options, .. } => **options = chosen,
+            Self::Folder(_) if chosen.kms_key.is_some() => {
+                return Err(ArchiveError::Settings(format!(
+                    "{self} is a folder, which --s3-kms-key (ZEBU_S3_KMS_KEY) cannot encrypt; give s3://bucket/prefix"
+                )));
+            }
+            Self::Folder(_) => {}
+        }
+        Ok(self)
     }
 
     /// Returns whether this is meant to be a backup, rather than a data directory or a file.
@@ -71,7 +100,16 @@ impl Target {
     pub(super) fn objects(&self) -> Result<Arc<dyn Objects>, ArchiveError> {
         Ok(match self {
             Self::Folder(root) => Arc::new(Folder(root.clone())),
-            Self::S3 { bucket, prefix } => Arc::new(s3::Client::new(bucket, prefix, std::env::vars_os().collect())?),
+            Self::S3 {
+                bucket,
+                prefix,
+                options,
+            } => Arc::new(s3::Client::new(
+                bucket,
+                prefix,
+                options,
+                &std::env::vars_os().collect(),
+            )?),
         })
     }
 
@@ -87,7 +125,7 @@ impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Folder(root) => root.display().fmt(f),
-            Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{}", prefix.trim_end_matches('/')),
+            Self::S3 { bucket, prefix, .. } => write!(f, "s3://{bucket}/{}", prefix.trim_end_matches('/')),
         }
     }
 }
@@ -101,6 +139,16 @@ mod tests {
         for text in ["s3://b/x/y z", "S3://b//x/y z/"] {
             assert_eq!(Target::parse(text).unwrap().to_string(), "s3://b/x/y z");
         }
+    }
+
+    #[test]
+    fn folder_refuses_a_key_for_encryption() {
+        let options = StoreOptions {
+            kms_key: Some("k".to_owned()),
+            ..StoreOptions::default()
+        };
+        assert!(Target::parse("s3://b").unwrap().with(options.clone()).is_ok());
+        assert!(Target::parse("folder").unwrap().with(options).is_err());
     }
 
     #[test]

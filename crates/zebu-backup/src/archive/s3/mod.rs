@@ -1,253 +1,241 @@
-//! A backup in an S3 bucket. `rusty-s3` signs the requests, and `ureq` sends them.
+//! A backup in an S3 bucket.
+//!
+//! `object_store` speaks S3, and `transport` carries its requests. The library gets neither credentials nor a way of
+//! its own to the network, so it cannot ask a metadata address.
 
+mod connection;
+mod credentials;
+mod download;
+mod failure;
+mod ini;
+mod proxy;
 mod settings;
 #[cfg(test)]
 mod tests;
+mod transport;
 
 use std::collections::BTreeSet;
-use std::io::{Read as _, Write as _};
-use std::net::IpAddr;
-use std::path::Path;
-use std::time::Duration;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use rusty_s3::actions::{CreateMultipartUpload, ListObjectsV2};
-use rusty_s3::{Bucket, Credentials, S3Action};
-use ureq::http::{Request, Response};
-use ureq::{Agent, Body};
+use bytes::Bytes;
+use futures_executor::block_on;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AwsCredential};
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::multipart::MultipartStore as _;
+use object_store::path::Path;
+use object_store::{
+    ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig, StaticCredentialProvider, UpdateVersion,
+};
 
+use self::connection::{Connection, SILENCE_MAX};
+use self::credentials::Credentials;
+use self::failure::Failure;
 use self::settings::{Settings, Variables};
+use self::transport::Transport;
 use super::objects::{Entry, Objects, SMALL_BYTES_MAX, Stored, Version};
+use super::target::StoreOptions;
 use super::{ArchiveError, folder};
 
 /// Pauses before the repetitions of a request, in milliseconds.
 const PAUSES_MS: [u64; 5] = [20, 200, 500, 1000, 2000];
-const CONNECT_MAX: Duration = Duration::from_secs(5);
-/// Longest silence of a connection. A transfer may take any time while it moves.
-const SILENCE_MAX: Duration = Duration::from_secs(20);
-/// Life of a signature: the difference between clocks that S3 tolerates.
-const SIGNATURE_LIFE: Duration = Duration::from_mins(15);
 /// Size of the chunks of a multipart upload. Some stores demand equal sizes. The 10,000 that S3 allows hold 312 GiB.
 const CHUNK_BYTES: usize = 32 << 20;
 
 pub(super) struct Client {
-    agent: Agent,
-    bucket: Bucket,
+    store: AmazonS3,
+    transport: Transport,
+    bucket: String,
+    /// Empty, or ends with a slash.
     prefix: String,
-    variables: Variables,
-}
-
-/// Why one attempt failed.
-enum Failure {
-    /// The store answered with an error. Its message is not kept, because it may quote the credentials.
-    Refused {
-        status: u16,
-        code: String,
-    },
-    /// The connection failed, or the answer makes no sense.
-    Broken(String),
-    Local(ArchiveError),
-}
-
-impl From<ureq::Error> for Failure {
-    fn from(error: ureq::Error) -> Self {
-        // Cut off the query of a signed URL.
-        Self::Broken(error.to_string().split('?').next().unwrap_or_default().to_owned())
-    }
-}
-
-impl Failure {
-    fn of_answer(status: u16, body: &str) -> Self {
-        let code = body.split_once("<Code>").unwrap_or_default().1.chars();
-        Self::Refused {
-            status,
-            code: code.take_while(char::is_ascii_alphanumeric).take(64).collect(),
-        }
-    }
-
-    fn not_s3<E>(_: E) -> Self {
-        Self::Broken("the answer is not that of an S3 store; check AWS_ENDPOINT_URL".to_owned())
-    }
-
-    fn is_missing_key(&self) -> bool {
-        matches!(self, Self::Refused { status: 404, code } if code != "NoSuchBucket")
-    }
-
-    fn is_about_condition(&self) -> bool {
-        self.is_missing_key()
-            || matches!(self, Self::Refused { status, code } if matches!(status, 412 | 501) || code == "NotImplemented")
-    }
-
-    fn into_error(self, action: &'static str, place: String) -> ArchiveError {
-        let (why, is_transient) = match self {
-            Self::Local(error) => return error,
-            Self::Broken(why) if why.contains("certificate") => {
-                (format!("{why}; AWS_CA_BUNDLE names the trusted CAs"), false)
-            }
-            Self::Broken(why) => (why, true),
-            Self::Refused { status, code } => {
-                let remedy = match (status, code.as_str()) {
-                    (_, "NoSuchBucket") => "; create the bucket first",
-                    (301 | 307, _) | (_, "AuthorizationQueryParametersError") => {
-                        "; set AWS_REGION to the bucket's region"
-                    }
-                    (401 | 403, _) => "; check the credentials, their rights, and this machine's clock",
-                    (507, _) => "; the store is full: free space, or keep less (--keep)",
-                    _ => "",
-                };
-                let is_transient =
-                    matches!(status, 200 | 408 | 409 | 429 | 500 | 502..=504) || code == "RequestTimeout";
-                (format!("the store answers {status} {code}{remedy}"), is_transient)
-            }
-        };
-        ArchiveError::Store {
-            action,
-            place,
-            why,
-            is_transient,
-        }
-    }
 }
 
 impl Client {
-    pub(super) fn new(bucket: &str, prefix: &str, variables: Variables) -> Result<Self, ArchiveError> {
-        let settings = Settings::read(&variables)?;
-        settings.credentials()?;
-        let bucket = settings.bucket(bucket)?;
-        let mut config = Agent::config_builder()
-            .http_status_as_error(false)
-            // A store must not be able to send the backup to another address.
-            .max_redirects(0)
-            .timeout_connect(Some(CONNECT_MAX))
-            .timeout_per_read(Some(SILENCE_MAX))
-            .timeout_per_write(Some(SILENCE_MAX));
-        if bucket.base_url().scheme() == "https" {
-            config = config.tls_config(settings.tls()?);
+    /// Checks the settings. Nothing is sent yet.
+    pub(super) fn new(
+        bucket: &str,
+        prefix: &str,
+        options: &StoreOptions,
+        variables: &Variables,
+    ) -> Result<Self, ArchiveError> {
+        let prepare = || {
+            let settings = Settings::read(variables)?;
+            let credentials = Credentials::new(variables.clone(), options.clone())?;
+            let url = settings.bucket_url(bucket)?;
+            let transport = Transport::new(Connection::new(&settings, &url)?, credentials, settings.region()?);
+            Ok((url, transport))
+        };
+        let (url, transport) = prepare().map_err(|failure: Failure| ArchiveError::Settings(failure.to_string()))?;
+        let no_keys = AwsCredential {
+            key_id: String::new(),
+            secret_key: String::new(),
+            token: None,
+        };
+        let mut builder = AmazonS3Builder::new()
+            .with_bucket_name(bucket)
+            // In this style the library appends only the key, so the URL decides where the bucket's name goes.
+            .with_virtual_hosted_style_request(true)
+            .with_endpoint(url.as_str().trim_end_matches('/'))
+            .with_http_connector(transport.clone())
+            .with_credentials(Arc::new(StaticCredentialProvider::new(no_keys)))
+            .with_skip_signature(true)
+            // Google has no request that deletes several objects.
+            .with_disable_bulk_delete(true)
+            // `retry` knows more failures that pass, and renews the credentials.
+            .with_retry(RetryConfig {
+                max_retries: 0,
+                ..RetryConfig::default()
+            });
+        if let Some(key) = &options.kms_key {
+            builder = builder.with_sse_kms_encryption(key);
         }
-        let host = bucket
-            .base_url()
-            .host_str()
-            .unwrap_or_default()
-            .trim_matches(['[', ']']);
-        if host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback()) {
-            config = config.proxy(None);
-        }
+        let invalid = |error| ArchiveError::Settings(format!("invalid settings for S3: {error}"));
         Ok(Self {
-            agent: config.build().into(),
-            bucket,
+            store: builder.build().map_err(invalid)?,
+            transport,
+            bucket: bucket.to_owned(),
             prefix: prefix.to_owned(),
-            variables,
         })
     }
 
-    /// Calls `attempt` with the credentials and the whole key, and again after failures that may pass.
+    fn place(&self, key: &str) -> String {
+        format!("s3://{}/{}{}", self.bucket, self.prefix, key.escape_debug())
+    }
+
+    /// Calls `attempt` with the whole key, and again after failures that may pass.
     fn retry<T>(
         &self,
         action: &'static str,
         key: &str,
-        mut attempt: impl FnMut(Option<&Credentials>, &str) -> Result<T, Failure>,
+        mut attempt: impl FnMut(&Path) -> Result<T, Failure>,
     ) -> Result<T, ArchiveError> {
-        // Read the files each time, because temporary credentials are replaced while a backup runs.
-        let credentials = Settings::read(&self.variables)?.credentials()?;
-        let key = format!("{}{key}", self.prefix);
-        let place = || {
-            format!(
-                "s3://{}/{} at {}",
-                self.bucket.name(),
-                key.escape_debug(),
-                self.bucket.base_url().authority()
-            )
-        };
-        let (began, mut pauses) = (std::time::Instant::now(), PAUSES_MS.into_iter());
+        let path = Path::parse(format!("{}{key}", self.prefix))
+            .map_err(|_| ArchiveError::Settings(format!("{} is not a valid name of an object", self.place(key))))?;
+        let (began, mut pauses, mut has_renewed) = (Instant::now(), PAUSES_MS.into_iter(), false);
         loop {
-            let result = attempt(Some(&credentials), &key).map_err(|failure| failure.into_error(action, place()));
+            let failure = match attempt(&path) {
+                Ok(result) => return Ok(result),
+                Err(failure) => failure,
+            };
+            if failure.is_about_credentials()
+                && !std::mem::replace(&mut has_renewed, true)
+                && self.transport.credentials.forget()
+            {
+                continue;
+            }
             // Attempts that end in timeouts are repeated only once.
             let is_patient = pauses.len() == PAUSES_MS.len() || began.elapsed() < SILENCE_MAX;
-            match (result, pauses.next()) {
-                (Err(error), Some(ms)) if error.is_transient() && is_patient => {
-                    std::thread::sleep(Duration::from_millis(ms))
+            match pauses.next().filter(|_| failure.is_transient() && is_patient) {
+                Some(ms) => std::thread::sleep(Duration::from_millis(ms)),
+                None => {
+                    let place = format!("{} at {}", self.place(key), self.transport.connection);
+                    return Err(failure.into_error(action, place));
                 }
-                (result, _) => return result,
             }
         }
     }
 
-    fn send<'a, A: S3Action<'a>>(&self, mut action: A, body: Option<&[u8]>) -> Result<Response<Body>, Failure> {
-        let mut request = Request::builder()
-            .method(A::METHOD.to_str())
-            .uri(action.sign(SIGNATURE_LIFE).as_str());
-        for (name, value) in action.headers_mut().iter() {
-            request = request.header(name, value);
-        }
-        let response = match body {
-            Some(body) => self.agent.run(request.body(body).map_err(ureq::Error::from)?),
-            None => self.agent.run(request.body(()).map_err(ureq::Error::from)?),
-        }?;
-        match response.status() {
-            status if status.is_success() => Ok(response),
-            status => Err(Failure::of_answer(status.as_u16(), &text(response).unwrap_or_default())),
+    /// Returns whether a request has failed because the object does not exist. A proxy answers 404 too, and a store
+    /// may answer 403 to a user who can list only below a prefix, so the list decides those cases.
+    fn is_missing(&self, path: &Path, failure: &Failure) -> Result<bool, Failure> {
+        match failure.answer() {
+            (404, "NoSuchKey") => Ok(true),
+            (404, "NoSuchBucket") => Ok(false),
+            (403 | 404, _) if !failure.is_about_credentials() => match self.listed_bytes(path) {
+                Err(of_list) if of_list.is_transient() => Err(of_list),
+                listed => Ok(matches!(listed, Ok(None))),
+            },
+            _ => Ok(false),
         }
     }
 
-    /// Lists all pages of the keys that begin with `prefix`. With a delimiter, folders are entries too.
-    fn entries(&self, prefix: &str, delimiter: Option<&'static str>) -> Result<Vec<Entry>, ArchiveError> {
-        let (mut entries, mut tokens, mut token) = (Vec::new(), BTreeSet::new(), None::<String>);
-        loop {
-            let page = self.retry("list", prefix, |credentials, prefix| {
-                let mut action = self.bucket.list_objects_v2(credentials);
-                action.with_prefix(prefix);
-                if let Some(delimiter) = delimiter {
-                    action.with_delimiter(delimiter);
-                }
-                if let Some(token) = &token {
-                    action.with_continuation_token(token);
-                }
-                let page = ListObjectsV2::parse_response(&text(self.send(action, None)?)?).map_err(Failure::not_s3)?;
-                match page
-                    .next_continuation_token
-                    .clone()
-                    .is_none_or(|next| tokens.insert(next))
-                {
-                    true => Ok(page),
-                    false => Err(Failure::Broken("the store repeats a page of its list".to_owned())),
-                }
-            })?;
-            let files = page.contents.into_iter().map(|file| (file.key, file.size.unwrap_or(0)));
-            for (key, bytes) in files.chain(page.common_prefixes.into_iter().map(|folder| (folder.prefix, 0))) {
-                let key = key.strip_prefix(&self.prefix).filter(|key| key.starts_with(prefix));
-                entries.extend(key.map(|key| Entry {
-                    key: key.to_owned(),
-                    bytes,
-                }));
-            }
-            token = page.next_continuation_token;
-            if token.is_none() {
-                return Ok(entries);
-            }
-        }
+    /// Returns the length of an object according to the list of its folder, or `None` if it is not in that list.
+    fn listed_bytes(&self, path: &Path) -> Result<Option<u64>, Failure> {
+        let key = path.as_ref().strip_prefix(&self.prefix).unwrap_or_default();
+        let folder = &key[..key.rfind('/').map_or(0, |slash| slash + 1)];
+        let mut listing = Listing::new(folder, Some("/"));
+        while self.next_page(&mut listing)? {}
+        Ok(listing.files.iter().find(|file| file.key == key).map(|file| file.bytes))
     }
 
-    fn upload(&self, key: &str, id: &str, chunks: impl Iterator<Item = (u16, Vec<u8>)>) -> Result<(), ArchiveError> {
-        let mut tags = Vec::new();
-        for (number, chunk) in chunks {
-            tags.push(self.retry("write", key, |credentials, key| {
-                let response = self.send(self.bucket.upload_part(credentials, key, number, id), Some(&chunk))?;
-                tag(&response).ok_or_else(|| Failure::not_s3(()))
+    fn list_all<'f>(&self, mut listing: Listing<'f>) -> Result<Listing<'f>, ArchiveError> {
+        while self.retry("list", listing.folder, |_| self.next_page(&mut listing))? {}
+        Ok(listing)
+    }
+
+    /// Adds a page to a listing. Returns whether there is another.
+    fn next_page(&self, listing: &mut Listing<'_>) -> Result<bool, Failure> {
+        let options = PaginatedListOptions {
+            delimiter: listing.delimiter.map(Into::into),
+            page_token: listing.token.clone(),
+            ..PaginatedListOptions::default()
+        };
+        let prefix = format!("{}{}", self.prefix, listing.folder);
+        let page = block_on(self.store.list_paginated(Some(&prefix), options))?;
+        let token = page.page_token.filter(|token| !token.is_empty());
+        if token.clone().is_some_and(|token| !listing.tokens.insert(token)) {
+            return Err(Failure::Broken("the store repeats a page of its list".to_owned()));
+        }
+        let key_of = |path: &Path| Some(format!("{}{}", listing.folder, path.as_ref().strip_prefix(&prefix)?));
+        listing
+            .folders
+            .extend(page.result.common_prefixes.iter().filter_map(key_of));
+        listing.files.extend(page.result.objects.iter().filter_map(|object| {
+            Some(Entry {
+                key: key_of(&object.location)?,
+                bytes: object.size,
+            })
+        }));
+        listing.token = token;
+        Ok(listing.token.is_some())
+    }
+
+    fn put(&self, key: &str, bytes: &Bytes, expected: &Version) -> Result<Option<Version>, ArchiveError> {
+        let mode = match expected {
+            Version::Absent => PutMode::Create,
+            Version::Tag(tag) => PutMode::Update(UpdateVersion {
+                e_tag: Some(tag.clone()),
+                version: None,
+            }),
+            Version::Any => PutMode::Overwrite,
+        };
+        self.retry("write", key, |path| {
+            let failure = match block_on(self.store.put_opts(path, bytes.clone().into(), mode.clone().into())) {
+                Ok(written) => return Ok(Some(written.e_tag.map_or(Version::Any, Version::Tag))),
+                Err(error) => Failure::from(error),
+            };
+            match (expected, &failure) {
+                (Version::Absent | Version::Tag(_), _) if failure.is_about_condition() => Ok(None),
+                (Version::Tag(_), _) if failure.answer().0 == 404 && self.is_missing(path, &failure)? => Ok(None),
+                // Success without a tag may come from a proxy that has stored nothing.
+                (_, Failure::Foreign(_)) => match self.read(key) {
+                    Ok(Some(stored)) if stored.bytes == *bytes => Ok(Some(stored.version)),
+                    _ => Err(failure),
+                },
+                _ => Err(failure),
+            }
+        })
+    }
+
+    fn upload(&self, key: &str, id: &String, chunks: impl Iterator<Item = Bytes>) -> Result<(), ArchiveError> {
+        let (mut parts, mut bytes) = (Vec::new(), 0);
+        for (index, chunk) in chunks.enumerate() {
+            bytes += chunk.len() as u64;
+            parts.push(self.retry("write", key, |path| {
+                Ok(block_on(self.store.put_part(path, id, index, chunk.clone().into()))?)
             })?);
         }
-        self.retry("write", key, |credentials, key| {
-            let action = self
-                .bucket
-                .complete_multipart_upload(credentials, key, id, tags.iter().map(String::as_str));
-            let body = action.clone().body();
-            match self.send(action, Some(body.as_bytes())).and_then(text) {
-                Ok(answer) if answer.contains("<CompleteMultipartUploadResult") => Ok(()),
-                // S3 sends the status before it knows the result.
-                Ok(answer) => Err(Failure::of_answer(200, &answer)),
-                // An attempt whose answer was lost may have completed the upload.
-                Err(failure) if failure.is_missing_key() => {
-                    self.send(self.bucket.head_object(credentials, key), None).map(drop)
-                }
-                Err(failure) => Err(failure),
+        self.retry("write", key, |path| {
+            let Err(error) = block_on(self.store.complete_multipart(path, id, parts.clone())) else {
+                return Ok(());
+            };
+            let failure = Failure::from(error);
+            // An attempt whose answer was lost may have completed the upload.
+            let is_unclear = failure.answer().0 == 404 || matches!(failure, Failure::Foreign(_));
+            match is_unclear && self.listed_bytes(path)? == Some(bytes) {
+                true => Ok(()),
+                false => Err(failure),
             }
         })
     }
@@ -255,115 +243,118 @@ impl Client {
 
 impl Objects for Client {
     fn read(&self, key: &str) -> Result<Option<Stored>, ArchiveError> {
-        self.retry("read", key, |credentials, key| {
-            let mut response = match self.send(self.bucket.get_object(credentials, key), None) {
-                Err(failure) if failure.is_missing_key() => return Ok(None),
-                response => response?,
-            };
-            Ok(Some(Stored {
-                bytes: response.body_mut().with_config().limit(SMALL_BYTES_MAX).read_to_vec()?,
-                version: tag(&response).map_or(Version::Any, Version::Tag),
-            }))
-        })
+        let mut bytes = Vec::new();
+        let download = self.download(key, &mut |offset, piece| {
+            if offset + piece.len() as u64 > SMALL_BYTES_MAX {
+                return Err(ArchiveError::Damaged {
+                    place: self.place(key),
+                    why: format!("it has more than {SMALL_BYTES_MAX} bytes"),
+                });
+            }
+            if offset == 0 {
+                bytes.clear();
+            }
+            bytes.extend_from_slice(piece);
+            Ok(())
+        })?;
+        Ok(download.map(|download| Stored {
+            bytes: if download.bytes == 0 { Vec::new() } else { bytes },
+            version: download.tag.map_or(Version::Any, Version::Tag),
+        }))
     }
 
-    fn copy(&self, key: &str, to: &Path, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
-        let local = |error| Failure::Local(ArchiveError::io("write a temporary copy (TMPDIR) to", to)(error));
-        let mut buffer = vec![0; 1 << 18];
-        self.retry("read", key, |credentials, key| {
-            let mut body = self
-                .send(self.bucket.get_object(credentials, key), None)?
-                .into_body()
-                .into_reader();
-            let mut file = folder::private().truncate(true).open(to).map_err(local)?;
-            while let len @ 1.. = body.read(&mut buffer).map_err(ureq::Error::from)? {
-                file.write_all(&buffer[..len]).map_err(local)?;
-                progress(len as u64);
-            }
-            Ok(())
-        })
+    fn copy(&self, key: &str, to: &std::path::Path, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
+        let failed = ArchiveError::io("write a temporary copy (TMPDIR) to", to);
+        let file = folder::private().open(to).map_err(&failed)?;
+        let mut reported = 0;
+        let download = self.download(key, &mut |offset, piece| {
+            let end = reported.max(offset + piece.len() as u64);
+            progress(end - std::mem::replace(&mut reported, end));
+            file.write_all_at(piece, offset).map_err(&failed)
+        })?;
+        let download = download.ok_or_else(|| ArchiveError::Damaged {
+            place: self.place(key),
+            why: "the file is missing".to_owned(),
+        })?;
+        file.set_len(download.bytes).map_err(&failed)
     }
 
     fn write(&self, key: &str, bytes: &[u8], expected: &Version) -> Result<Option<Version>, ArchiveError> {
-        self.retry("write", key, |credentials, key| {
-            let mut action = self.bucket.put_object(credentials, key);
-            match expected {
-                Version::Absent => action.headers_mut().insert("if-none-match", "*"),
-                Version::Tag(tag) => action.headers_mut().insert("if-match", tag),
-                Version::Any => {}
-            }
-            match self.send(action, Some(bytes)) {
-                Err(failure) if *expected != Version::Any && failure.is_about_condition() => Ok(None),
-                response => Ok(Some(tag(&response?).map_or(Version::Any, Version::Tag))),
-            }
-        })
+        self.put(key, &Bytes::copy_from_slice(bytes), expected)
     }
 
     fn write_pieces(&self, key: &str, pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ArchiveError> {
         let mut rest = Vec::new();
-        let mut chunks = (1..=u16::MAX)
-            .map_while(|number| {
-                let mut chunk = std::mem::take(&mut rest);
-                while chunk.len() < CHUNK_BYTES
-                    && let Some(piece) = pieces.next()
-                {
-                    chunk.extend(piece);
-                }
-                rest = chunk.split_off(CHUNK_BYTES.min(chunk.len()));
-                (!chunk.is_empty()).then_some((number, chunk))
-            })
-            .peekable();
-        if let Some((_, whole)) = chunks.next_if(|(_, chunk)| chunk.len() < CHUNK_BYTES) {
-            return self.write(key, &whole, &Version::Any).map(drop);
+        let mut chunks = std::iter::from_fn(|| {
+            let mut chunk = std::mem::take(&mut rest);
+            while chunk.len() < CHUNK_BYTES
+                && let Some(piece) = pieces.next()
+            {
+                chunk.extend(piece);
+            }
+            rest = chunk.split_off(CHUNK_BYTES.min(chunk.len()));
+            (!chunk.is_empty()).then(|| Bytes::from(chunk))
+        });
+        let first = chunks.next().unwrap_or_default();
+        if first.len() < CHUNK_BYTES {
+            return self.put(key, &first, &Version::Any).map(drop);
         }
-        let upload = self.retry("write", key, |credentials, key| {
-            let response = self.send(self.bucket.create_multipart_upload(credentials, key), Some(&[]))?;
-            CreateMultipartUpload::parse_response(&text(response)?).map_err(Failure::not_s3)
-        })?;
-        let id = upload.upload_id();
-        self.upload(key, id, chunks).inspect_err(|_| {
-            // If this fails too, the chunks stay until a lifecycle rule of the bucket removes them.
-            let _ = self.retry("remove", key, |credentials, key| {
-                self.send(self.bucket.abort_multipart_upload(credentials, key, id), None)
-            });
-        })
+        let id = self.retry("write", key, |path| Ok(block_on(self.store.create_multipart(path))?))?;
+        self.upload(key, &id, std::iter::once(first).chain(chunks))
+            .inspect_err(|_| {
+                // If this fails too, the chunks stay until a lifecycle rule of the bucket removes them.
+                let _ = self.retry("remove", key, |path| {
+                    Ok(block_on(self.store.abort_multipart(path, &id))?)
+                });
+            })
     }
 
     fn top(&self) -> Result<Vec<String>, ArchiveError> {
-        let entries = self.entries("", Some("/"))?;
-        Ok(entries
-            .iter()
-            .filter_map(|entry| entry.key.split('/').next())
-            .map(str::to_owned)
-            .collect())
+        let listing = self.list_all(Listing::new("", Some("/")))?;
+        let keys = listing.files.into_iter().map(|file| file.key).chain(listing.folders);
+        Ok(keys.filter_map(|key| Some(key.split('/').next()?.to_owned())).collect())
     }
 
     fn list(&self, folder: &str) -> Result<Vec<Entry>, ArchiveError> {
-        self.entries(&format!("{folder}/"), None)
+        Ok(self.list_all(Listing::new(&format!("{folder}/"), None))?.files)
     }
 
     fn remove(&self, key: &str) -> Result<(), ArchiveError> {
-        self.retry("remove", key, |credentials, key| {
-            match self.send(self.bucket.delete_object(credentials, key), None) {
-                Err(failure) if failure.is_missing_key() => Ok(()),
-                response => response.map(drop),
+        self.retry("remove", key, |path| {
+            match block_on(self.store.delete(path)).map_err(Failure::from) {
+                Err(failure) if self.is_missing(path, &failure)? => Ok(()),
+                result => result,
             }
         })
     }
 
     fn remove_folder(&self, folder: &str) -> Result<(), ArchiveError> {
-        // In a URL, `..` would lead out of the folder.
-        self.list(folder)?
-            .iter()
-            .filter(|entry| !entry.key.contains(".."))
-            .try_for_each(|entry| self.remove(&entry.key))
+        self.list(folder)?.iter().try_for_each(|entry| self.remove(&entry.key))
     }
 }
 
-fn text(response: Response<Body>) -> Result<String, Failure> {
-    Ok(response.into_body().read_to_string()?)
+/// The pages of a list that have arrived. Names are relative to the target.
+struct Listing<'f> {
+    /// Empty, or ends with a slash.
+    folder: &'f str,
+    /// With a delimiter, the list has folders instead of their content.
+    delimiter: Option<&'static str>,
+    files: Vec<Entry>,
+    folders: Vec<String>,
+    /// Where the next page begins, and where earlier ones began.
+    token: Option<String>,
+    tokens: BTreeSet<String>,
 }
 
-fn tag(response: &Response<Body>) -> Option<String> {
-    Some(response.headers().get("etag")?.to_str().ok()?.to_owned())
+impl<'f> Listing<'f> {
+    const fn new(folder: &'f str, delimiter: Option<&'static str>) -> Self {
+        Self {
+            folder,
+            delimiter,
+            files: Vec::new(),
+            folders: Vec::new(),
+            token: None,
+            tokens: BTreeSet::new(),
+        }
+    }
 }
