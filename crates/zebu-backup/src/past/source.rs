@@ -9,7 +9,7 @@ use super::clock::CLOCK_ERROR_MS_MAX;
 use super::files::Files;
 use super::history::History;
 use super::{Listed, Loaded, Moment, PastError, Progress, Query, Warning};
-use crate::archive::{Archive, Fetched, Part, Target};
+use crate::archive::{Archive, Fetched, Part, StoreOptions, Target};
 
 /// Where past data comes from.
 pub struct Source {
@@ -27,8 +27,8 @@ impl Source {
     ///
     /// # Errors
     /// If the location is none of these, or cannot be read.
-    pub fn open(location: &str, log_dir: Option<&Path>) -> Result<Self, PastError> {
-        match Target::parse(location)? {
+    pub fn open(location: &str, log_dir: Option<&Path>, store: StoreOptions) -> Result<Self, PastError> {
+        match Target::parse(location)?.with(store)? {
             ref target @ Target::Folder(ref path) if !target.is_backup() => Self::of_path(path, log_dir),
             _ if log_dir.is_some() => Err(PastError::LogsOfBackup),
             target => Ok(Self::new(Kind::Backup(Box::new(Archive::open(&target)?)))),

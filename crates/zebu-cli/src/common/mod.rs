@@ -14,5 +14,6 @@ pub(crate) mod rises;
 pub(crate) mod size;
 pub(crate) mod snapshot;
 pub(crate) mod source;
+pub(crate) mod store;
 pub(crate) mod text;
 pub(crate) mod verdict;

@@ -17,6 +17,7 @@ use zebu_proto::{WallMillis, Zxid};
 use crate::common::date;
 use crate::common::exit_codes::Failure;
 use crate::common::size::size;
+use crate::common::store::StoreAccess;
 use crate::common::text::one_line;
 
 /// How far the clock from which a time was read may be ahead of this machine's.
@@ -31,11 +32,13 @@ pub(crate) struct SourceOptions {
     /// The dataLogDir of that data directory, if it has one.
     #[arg(long, value_name = "DIR")]
     pub(crate) from_log_dir: Option<PathBuf>,
+    #[command(flatten)]
+    store: StoreAccess,
 }
 
 impl SourceOptions {
     pub(crate) fn open(&self) -> Result<Reading, Failure> {
-        Reading::open(&self.from, self.from_log_dir.as_deref())
+        Reading::open(&self.from, self.from_log_dir.as_deref(), &self.store)
     }
 }
 
@@ -97,6 +100,8 @@ pub(crate) struct Browse {
     from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     moment: MomentOptions,
+    #[command(flatten)]
+    store: StoreAccess,
 }
 
 /// A tree, and its name in the prompt.
@@ -106,7 +111,7 @@ impl Browse {
     /// Loads the tree, and prints its moment on standard error. Returns `None` without `--from`.
     pub(crate) fn open(&self) -> Result<Option<Labelled>, Failure> {
         let Some(from) = &self.from else { return Ok(None) };
-        let loaded = Reading::open(from, self.from_log_dir.as_deref())?.load(&self.moment)?;
+        let loaded = Reading::open(from, self.from_log_dir.as_deref(), &self.store)?.load(&self.moment)?;
         if let Some(doubt) = &loaded.doubt {
             note(format_args!("warning: {doubt}"));
         }
@@ -123,8 +128,8 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    fn open(from: &str, log_dir: Option<&Path>) -> Result<Self, Failure> {
-        let source = Source::open(from, log_dir).map_err(failed)?;
+    fn open(from: &str, log_dir: Option<&Path>, store: &StoreAccess) -> Result<Self, Failure> {
+        let source = Source::open(from, log_dir, store.options()).map_err(failed)?;
         if let Some(warning) = source.check_has_log().map_err(failed)? {
             note(format_args!("warning: {warning}"));
         }

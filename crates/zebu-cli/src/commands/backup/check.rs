@@ -11,6 +11,7 @@ use super::{failed, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
 use crate::common::options::progress;
 use crate::common::size::size;
+use crate::common::store::StoreAccess;
 use crate::common::text::visible_text;
 
 #[derive(clap::Args)]
@@ -20,6 +21,8 @@ pub(crate) struct Options {
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
+    #[command(flatten)]
+    store: StoreAccess,
 }
 
 /// What `verify` has loaded.
@@ -33,7 +36,7 @@ struct Verified {
 
 impl Options {
     pub(super) fn list(&self) -> Result<(), Failure> {
-        let archive = Archive::open(&target(&self.target)?).map_err(failed)?;
+        let archive = Archive::open(&target(&self.target, self.store.options())?).map_err(failed)?;
         let damage = archive.check_lengths().map_err(failed)?;
         self.report(
             &archive,
@@ -46,7 +49,7 @@ impl Options {
     }
 
     pub(super) fn verify(&self) -> Result<(), Failure> {
-        let archive = Archive::open(&target(&self.target)?).map_err(failed)?;
+        let archive = Archive::open(&target(&self.target, self.store.options())?).map_err(failed)?;
         let bar = progress("verifying bytes", Some(bytes(archive.parts())));
         let (mut damage, mut verified) = (BTreeMap::new(), Verified::default());
         for part in archive.parts() {

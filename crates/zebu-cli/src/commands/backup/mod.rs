@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use clap::Subcommand;
 use jiff::tz::TimeZone;
 use serde_json::{Value, json};
-use zebu_backup::archive::Target;
+use zebu_backup::archive::{StoreOptions, Target};
 use zebu_proto::Zxid;
 
 use crate::common::date;
@@ -64,8 +64,10 @@ impl Command {
 }
 
 /// Parses a target. Unlike clap, the error does not repeat the text, which may contain a password.
-fn target(text: &str) -> Result<Target, Failure> {
-    Target::parse(text).map_err(|error| Failure::of_arguments(error.to_string()))
+fn target(text: &str, options: StoreOptions) -> Result<Target, Failure> {
+    Target::parse(text)
+        .and_then(|target| target.with(options))
+        .map_err(|error| Failure::of_arguments(error.to_string()))
 }
 
 fn failed(error: impl Display) -> Failure {

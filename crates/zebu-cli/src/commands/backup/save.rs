@@ -19,6 +19,7 @@ use crate::common::exit_codes::Failure;
 use crate::common::log::Log;
 use crate::common::options::Defines;
 use crate::common::size::size;
+use crate::common::store::StoreWriting;
 
 const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
 
@@ -53,6 +54,8 @@ pub(crate) struct Options {
     json: bool,
     #[command(flatten)]
     defines: Defines,
+    #[command(flatten)]
+    store: StoreWriting,
 }
 
 impl Options {
@@ -64,7 +67,7 @@ impl Options {
         }
         let save = Save {
             config: Arc::new(config),
-            target: target(&self.to)?,
+            target: target(&self.to, self.store.options())?,
             follows: self.follow,
             keep: self.keep.or(self.follow.then_some(KEEP_WHILE_FOLLOWING)),
             snapshot_every: self.snapshot_every,
