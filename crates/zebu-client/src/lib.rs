@@ -2,6 +2,7 @@
 //!
 //! A [`Client`] is a blocking client with one session, on which any thread can send requests. It handles the protocol,
 //! the session and its watches. [`words`] sends four-letter words, which need no session, and parses the responses.
+//! [`ensemble`] finds the members with them, and sends the requests of [`control`].
 //! On top of the client, [`subtree`] copies and moves trees, [`lock`] takes locks, and [`Changes`] follows a node.
 //!
 //! The crate does not know about commands, output formats or the server's code, and it does not apply chroots: every
@@ -12,6 +13,8 @@ mod changes;
 mod channel;
 mod client;
 mod connector;
+pub mod control;
+pub mod ensemble;
 mod error;
 mod frame;
 mod frozen;

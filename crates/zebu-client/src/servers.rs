@@ -27,6 +27,17 @@ impl Server {
         }
     }
 
+    /// Returns each of these servers once, in their order.
+    pub fn distinct(servers: impl IntoIterator<Item = Self>) -> Vec<Self> {
+        let mut distinct = Vec::new();
+        for server in servers {
+            if !distinct.contains(&server) {
+                distinct.push(server);
+            }
+        }
+        distinct
+    }
+
     /// Returns the host name or IP address. IPv6 addresses have no brackets.
     pub fn host(&self) -> &str {
         &self.host

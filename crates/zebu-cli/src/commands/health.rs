@@ -5,10 +5,10 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Args, ValueEnum};
+use zebu_client::ensemble::Ask;
 use zebu_client::words::{self, Level};
 use zebu_client::{Server, Servers};
 
-use crate::common::ask::Ask;
 use crate::common::exit_codes::{self, Failure};
 use crate::common::protection::ProtectionOptions;
 
@@ -142,7 +142,7 @@ impl Health {
     }
 
     fn answer(&self) -> Result<String, Failure> {
-        let ask = Ask::without_login(&self.protection, self.timeout)?;
+        let ask = self.protection.ask_without_login(self.timeout)?;
         let servers = match &self.server {
             Some(text) => {
                 let named = Servers::parse(text)?;

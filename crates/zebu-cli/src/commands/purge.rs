@@ -53,11 +53,7 @@ impl Purge {
         let data_dir = self.data_dir.as_ref().unwrap_or(&self.log_dir);
         match purge(&self.log_dir, data_dir, self.count as usize, &mut io::stdout()) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                // Ignore any error from printing the message, because the exit code also reports the failure.
-                let _ = writeln!(io::stderr(), "error: {error}");
-                ExitCode::FAILURE
-            }
+            Err(error) => exit_codes::fail(1, error),
         }
     }
 }

@@ -7,8 +7,7 @@ use clap::Args;
 use zebu_client::Servers;
 use zebu_client::words;
 
-use crate::common::ask::Ask;
-use crate::common::exit_codes::Failure;
+use crate::common::exit_codes::{Failure, fail};
 use crate::common::protection::ProtectionOptions;
 
 /// Send a four-letter word to a server, and print the answer.
@@ -45,10 +44,7 @@ impl Word {
                     false => ExitCode::SUCCESS,
                 }
             }
-            Err(failure) => {
-                let _ = writeln!(io::stderr(), "error: {}", failure.text);
-                ExitCode::from(failure.code)
-            }
+            Err(failure) => fail(failure.code, failure.text),
         }
     }
 
@@ -62,7 +58,7 @@ impl Word {
             let text = format!("{}: name exactly one server", self.server);
             return Err(Failure::of_arguments(text));
         };
-        let ask = Ask::without_login(&self.protection, self.timeout)?;
+        let ask = self.protection.ask_without_login(self.timeout)?;
         // If TLS is off, suggest turning it on in error messages. Sending plaintext to a TLS port results in a timeout
         // or a closed connection, which gives the user no clue about the cause.
         let hint = match ask.protection.tls {

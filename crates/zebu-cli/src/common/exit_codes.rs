@@ -1,6 +1,8 @@
 //! Command exit codes, as listed in `--help` and `docs/exit-codes.md`.
 
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
+use std::io::{self, Write as _};
+use std::process::ExitCode;
 
 use zebu_client::ServersError;
 
@@ -46,6 +48,12 @@ impl From<ProtectionError> for Failure {
             false => Self::of_arguments(error.to_string()),
         }
     }
+}
+
+/// Prints why a command has failed, and returns its exit code. That code is right even if nobody reads the message.
+pub(crate) fn fail(code: u8, why: impl Display) -> ExitCode {
+    let _ = writeln!(io::stderr(), "error: {why}");
+    ExitCode::from(code)
 }
 
 /// Builds the closing section of a command's `--help` output: `text`, followed by the list of exit codes.

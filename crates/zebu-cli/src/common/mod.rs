@@ -1,8 +1,6 @@
 //! What several commands share. Nothing here imports a command.
 
 pub(crate) mod acl;
-pub(crate) mod ask;
-pub(crate) mod control;
 pub(crate) mod date;
 pub(crate) mod exit_codes;
 pub(crate) mod log;

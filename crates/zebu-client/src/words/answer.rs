@@ -58,9 +58,20 @@ impl Mode {
     }
 }
 
+/// The program that a server runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Product {
+    /// Any release of zebu.
+    Zebu,
+    /// Java ZooKeeper.
+    Java,
+}
+
 /// Fields parsed from a `srvr` response.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Served {
+    /// Whether the server runs zebu or Java ZooKeeper.
+    pub product: Product,
     /// Server implementation and version, for example `zebu 0.1.0` or `Java 3.9.5`.
     pub version: String,
     /// The server's role.
@@ -86,8 +97,8 @@ pub struct Condition {
     pub text: String,
 }
 
-/// How serious a [`Condition`] is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// How serious a [`Condition`] is. The most serious comes first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
     /// Clients should use another server.
     NotReady,
@@ -172,8 +183,10 @@ pub fn srvr(text: &str) -> Result<Served, Refusal> {
     let text = accepted(text)?;
     let value = |key| field(text, key);
     let read = || {
+        let (product, version) = product(value("Zookeeper version")?);
         Some(Served {
-            version: product(value("Zookeeper version")?),
+            product,
+            version,
             mode: Mode::by_name(value("Mode")?)?,
             zxid: Zxid(u64::from_str_radix(value("Zxid")?.strip_prefix("0x")?, 16).ok()?),
             connections: value("Connections")?.parse().ok()?,
@@ -192,11 +205,14 @@ pub fn field<'a>(text: &'a str, key: &str) -> Option<&'a str> {
 }
 
 /// Extracts the server implementation and version from the version line of a `srvr` response.
-pub fn product(version: &str) -> String {
+pub fn product(version: &str) -> (Product, String) {
     let number = version.split(',').next().unwrap_or_default();
     match number.split_once("-zebu-") {
-        Some((_, own)) => format!("zebu {}", clean(own)),
-        None => format!("Java {}", clean(number.split('-').next().unwrap_or_default())),
+        Some((_, own)) => (Product::Zebu, format!("zebu {}", clean(own))),
+        None => (
+            Product::Java,
+            format!("Java {}", clean(number.split('-').next().unwrap_or_default())),
+        ),
     }
 }
 
@@ -344,6 +360,7 @@ mod tests {
     fn srvr_answers_of_java_and_zebu_are_parsed() {
         let served = srvr(SRVR).unwrap();
         let expected = Served {
+            product: Product::Java,
             version: "Java 3.9.5".to_owned(),
             mode: Mode::Leader,
             zxid: Zxid(0x1_0000_0a0f),
@@ -355,7 +372,7 @@ mod tests {
         assert_eq!(served, expected);
         assert_eq!((served.zxid.epoch(), served.zxid.counter()), (1, 0xa0f));
         let zebu = srvr(&SRVR.replace("3.9.5-94a3cf6", "3.9.5-zebu-0.1.0")).unwrap();
-        assert_eq!(zebu.version, "zebu 0.1.0");
+        assert_eq!((zebu.product, &*zebu.version), (Product::Zebu, "zebu 0.1.0"));
         // The package revision that Debian appends to the version must be removed.
         assert_eq!(
             srvr(&SRVR.replace("3.9.5-94a3cf6", "3.8.0--1")).unwrap().version,

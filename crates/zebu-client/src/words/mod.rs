@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use zebu_tls::{TlsContext, looks_like_tls};
 
 pub use self::answer::{
-    Condition, Configured, Digests, Level, Mode, Monitored, Refusal, Served, Zxid, accepted, clean, conditions, conf,
-    field, hash, is_refusal, mntr, product, srvr,
+    Condition, Configured, Digests, Level, Mode, Monitored, Product, Refusal, Served, Zxid, accepted, clean,
+    conditions, conf, field, hash, is_refusal, mntr, product, srvr,
 };
 pub use self::dialogue::Dialogue;
 use crate::channel::{Channel, left, too_late};

@@ -2,28 +2,17 @@
 //!
 //! Source: `ServerCnxn.dumpConnectionInfo` for the four-letter words, `ServerCnxn.getConnectionInfo` for the admin port.
 
-use serde::Deserialize;
 use serde_json::Value;
+use zebu_client::control::Connection;
+use zebu_client::ensemble::Seen;
 use zebu_client::{Server, words};
 use zebu_proto::SessionId;
 
-use super::{Ensemble, Member};
-
-/// A client's connection, in the form in which zebu describes it.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct Connection {
-    pub(super) address: String,
-    pub(super) session: Option<String>,
-    /// Packets since the client has connected.
-    pub(super) requests: u64,
-    pub(super) connected_ms: Option<u64>,
-    pub(super) timeout_ms: Option<u64>,
-}
+use super::Ensemble;
 
 impl Ensemble {
     /// Returns the connections that have a session. By default, Java refuses `cons` and has an open admin port.
-    pub(super) fn connections(&self, member: &Member) -> Result<Vec<Connection>, String> {
+    pub(super) fn connections(&self, member: &Seen) -> Result<Vec<Connection>, String> {
         let mut all = match self.by_word(member, "cons")? {
             Some(all) => all,
             None => self.by_admin_port(member).map_err(|why| {
@@ -38,14 +27,14 @@ impl Ensemble {
     }
 
     /// Sends `cons` or `stat`. Returns `None` if the word is not allowed.
-    pub(super) fn by_word(&self, member: &Member, word: &str) -> Result<Option<Vec<Connection>>, String> {
+    pub(super) fn by_word(&self, member: &Seen, word: &str) -> Result<Option<Vec<Connection>>, String> {
         let answer = self.ask.send(&member.server, word).map_err(|error| error.to_string())?;
         let text = String::from_utf8_lossy(&answer);
         let is_allowed = words::accepted(&text) != Err(words::Refusal::NotAllowed);
         Ok(is_allowed.then(|| text.lines().filter_map(from_line).collect()))
     }
 
-    fn by_admin_port(&self, member: &Member) -> Result<Vec<Connection>, String> {
+    fn by_admin_port(&self, member: &Seen) -> Result<Vec<Connection>, String> {
         let host = member.server.host();
         let admin = Server::new(host, self.admin_port);
         let shares_host = self.members.iter().filter(|other| other.server.host() == host).count() > 1;
@@ -87,6 +76,7 @@ fn from_line(line: &str) -> Option<Connection> {
         requests: field("recved")?.parse().ok()?,
         connected_ms: field("est").and_then(|ms| ms.parse().ok()).map(age_ms),
         timeout_ms: field("to").and_then(|ms| ms.parse().ok()),
+        ..Connection::default()
     })
 }
 
@@ -100,6 +90,7 @@ fn from_json(fields: &Value) -> Option<Connection> {
         requests: fields["packets_received"].as_u64()?,
         connected_ms: fields["established"].as_i64().map(age_ms),
         timeout_ms: fields["session_timeout"].as_u64(),
+        ..Connection::default()
     })
 }
 

@@ -5,29 +5,21 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde::Serialize;
+use zebu_client::control::{Activity, ClientLoad, Connection, GetActivity, PathLoad, Rates};
+use zebu_client::ensemble::Seen;
 use zebu_client::words::{self, Refusal, Served};
 
-use super::connections::Connection;
-use super::{Ensemble, Member};
+use super::Ensemble;
 
 /// How often the list of members is read again.
 const MEMBERS_EVERY: Duration = Duration::from_secs(30);
-
-/// Requests per second. `None` if a server does not tell.
-#[derive(Clone, Copy, Default, Deserialize, Serialize)]
-pub(super) struct Rates {
-    pub(super) requests: Option<f64>,
-    pub(super) reads: Option<f64>,
-    pub(super) writes: Option<f64>,
-}
 
 #[derive(Clone, Default, Serialize)]
 pub(super) struct Report {
     pub(super) servers: Vec<ServerLoad>,
     pub(super) paths: Vec<PathLoad>,
-    pub(super) clients: Vec<ClientLoad>,
+    pub(super) clients: Vec<ClientRow>,
     /// What is missing, and why.
     pub(super) notes: Vec<String>,
 }
@@ -42,31 +34,11 @@ pub(super) struct ServerLoad {
     pub(super) rates: Rates,
 }
 
-#[derive(Clone, Deserialize, Serialize)]
-pub(super) struct PathLoad {
-    pub(super) path: String,
-    #[serde(flatten)]
-    pub(super) rates: Rates,
-}
-
-#[derive(Clone, Deserialize, Serialize)]
-pub(super) struct ClientLoad {
-    pub(super) address: String,
-    pub(super) session: Option<String>,
-    #[serde(default)]
+#[derive(Clone, Serialize)]
+pub(super) struct ClientRow {
     pub(super) server: String,
     #[serde(flatten)]
-    pub(super) rates: Rates,
-}
-
-/// The load of one member, as zebu's answer to `activity` has it.
-#[derive(Default, Deserialize)]
-struct Activity {
-    paths: Vec<PathLoad>,
-    clients: Vec<ClientLoad>,
-    notes: Vec<String>,
-    #[serde(flatten)]
-    rates: Rates,
+    pub(super) load: ClientLoad,
 }
 
 /// The packets that a member without statistics has received.
@@ -127,18 +99,18 @@ impl Meter {
                 ),
             };
             for PathLoad { path, rates } in activity.paths {
-                paths.entry(path).or_default().add(rates);
+                add(paths.entry(path).or_default(), rates);
             }
             for note in activity.notes {
                 notes.entry(note).or_default().push(address.clone());
             }
             let clients = activity.clients.into_iter();
-            report.clients.extend(clients.map(|client| ClientLoad {
+            report.clients.extend(clients.map(|load| ClientRow {
                 server: address.clone(),
-                ..client
+                load,
             }));
             report.servers.push(ServerLoad {
-                id: member.id,
+                id: member.sid.map(|sid| sid.0),
                 address,
                 role,
                 rates: activity.rates,
@@ -157,13 +129,13 @@ impl Meter {
     }
 
     /// Asks one member. A member that had no statistics gets another control request only if `asks_again`.
-    fn ask(&self, member: &Member, asks_again: bool) -> Result<(Served, Activity, Option<Counters>), String> {
+    fn ask(&self, member: &Seen, asks_again: bool) -> Result<(Served, Activity, Option<Counters>), String> {
         let ensemble = &self.ensemble;
         let text = ensemble.ask.word(&member.server, "srvr").map_err(explain)?;
         let (served, at) = (words::srvr(&text).map_err(explain)?, Instant::now());
         let before = self.counters.get(&member.server.to_string());
         if (asks_again || before.is_none())
-            && let Some(activity) = ensemble.call(member, json!({ "command": "activity" }))?
+            && let Some(activity) = ensemble.call(member, &GetActivity::default())?
         {
             return Ok((served, activity, None));
         }
@@ -202,7 +174,6 @@ impl Counters {
             Some(ClientLoad {
                 address: client.address.clone(),
                 session: client.session.clone(),
-                server: String::new(),
                 rates: Rates {
                     requests: Some(requests),
                     ..Rates::default()
@@ -214,16 +185,11 @@ impl Counters {
     }
 }
 
-impl Rates {
-    fn add(&mut self, other: Self) {
-        for (own, other) in [
-            (&mut self.requests, other.requests),
-            (&mut self.reads, other.reads),
-            (&mut self.writes, other.writes),
-        ] {
-            *own = Some(rounded(own.unwrap_or(0.0) + other.unwrap_or(0.0)));
-        }
-    }
+fn add(sum: &mut Rates, more: Rates) {
+    let plus = |sum: Option<f64>, more: Option<f64>| Some(rounded(sum.unwrap_or(0.0) + more.unwrap_or(0.0)));
+    sum.requests = plus(sum.requests, more.requests);
+    sum.reads = plus(sum.reads, more.reads);
+    sum.writes = plus(sum.writes, more.writes);
 }
 
 fn rounded(rate: f64) -> f64 {

@@ -10,19 +10,16 @@ mod who;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
-use std::thread;
 
-use serde::de::DeserializeOwned;
-use serde_json::Value;
-use zebu_client::{Server, Servers};
-use zebu_proto::Secret;
+use zebu_client::Servers;
+use zebu_client::control::{Request, WithAuth};
+use zebu_client::ensemble::{Ask, CallError, Seen, Survey, in_parallel};
+use zebu_client::words::Product;
+use zebu_proto::{Secret, Sid};
 
-use crate::common::ask::Ask;
-use crate::common::control::{self, CallError};
-use crate::common::exit_codes::{Codes, Failure, INVALID_ARGUMENTS};
+use crate::common::exit_codes::{Codes, Failure, INVALID_ARGUMENTS, fail};
 use crate::common::options::AuthOptions;
 use crate::common::protection::ProtectionOptions;
-use crate::common::verdict;
 
 /// Commands that show who does what.
 #[derive(clap::Subcommand)]
@@ -39,8 +36,7 @@ impl Command {
             Self::Who(who) => who.run(),
         };
         let Err(failure) = result else { return ExitCode::SUCCESS };
-        eprintln!("error: {}", one_line(&failure.text));
-        ExitCode::from(failure.code)
+        fail(failure.code, one_line(&failure.text))
     }
 }
 
@@ -90,23 +86,16 @@ struct Ensemble {
     login: Option<Secret>,
     admin_port: u16,
     named: Servers,
-    members: Vec<Member>,
+    members: Vec<Seen>,
     /// Ids of members whose client address is unknown.
-    unplaced: Vec<i64>,
-}
-
-struct Member {
-    id: Option<i64>,
-    server: Server,
-    /// Java logs a warning for each control request, so it gets none.
-    is_java: bool,
+    unplaced: Vec<Sid>,
 }
 
 impl Ensemble {
     fn find(options: &Options) -> Result<Self, Failure> {
         let mut ensemble = Self {
             named: Servers::parse(&options.server)?,
-            ask: Ask::with_login(&options.protection, options.timeout)?,
+            ask: options.protection.ask(options.timeout)?,
             login: options.auth.digest()?,
             admin_port: options.admin_port,
             members: Vec::new(),
@@ -118,33 +107,19 @@ impl Ensemble {
 
     /// Brings the members up to date. Keeps the known ones while none of the named servers serves.
     fn find_members(&mut self) {
-        let (list, seen) = self.ask.discover(&self.named.servers);
+        let Survey { list, mut seen } = Survey::take(&self.ask, &self.named.servers);
         if !self.members.is_empty() && seen.iter().all(|one| one.served.is_err()) {
             return;
         }
-        let members = seen.iter().enumerate().map(|(index, one)| Member {
-            id: verdict::member_of(&list, &seen, index).map(|sid| sid.0),
-            server: one.server.clone(),
-            is_java: one.served.as_ref().is_ok_and(|served| !served.version.contains("zebu")),
-        });
-        self.members = members.collect();
         // A server that does not tell its id may also have been found in the list, under another name.
-        let addresses = |member: &Member| member.server.addresses().unwrap_or_default();
-        let identified: Vec<_> = self
-            .members
-            .iter()
-            .filter(|member| member.id.is_some())
-            .flat_map(addresses)
-            .collect();
-        self.members
-            .retain(|member| member.id.is_some() || !addresses(member).iter().any(|one| identified.contains(one)));
-        self.members.sort_by_key(|member| member.id);
-        self.members
-            .dedup_by(|one, other| one.server == other.server || (one.id.is_some() && one.id == other.id));
-        let lacks = |id: &i64| {
-            self.members.len() < list.members.len() && self.members.iter().all(|member| member.id != Some(*id))
-        };
-        self.unplaced = list.members.keys().map(|sid| sid.0).filter(lacks).collect();
+        let addresses = |one: &Seen| one.server.addresses().unwrap_or_default();
+        let identified = Vec::from_iter(seen.iter().filter(|one| one.sid.is_some()).flat_map(addresses));
+        seen.retain(|one| one.sid.is_some() || !addresses(one).iter().any(|one| identified.contains(one)));
+        seen.sort_by_key(|one| one.sid);
+        seen.dedup_by(|one, other| one.server == other.server || (one.sid.is_some() && one.sid == other.sid));
+        let lacks = |sid: &Sid| seen.len() < list.members.len() && seen.iter().all(|one| one.sid != Some(*sid));
+        self.unplaced = list.members.keys().copied().filter(lacks).collect();
+        self.members = seen;
     }
 
     fn notes(&self) -> Vec<String> {
@@ -153,30 +128,21 @@ impl Ensemble {
     }
 
     /// Calls `ask` for all members at the same time.
-    fn each<T: Send>(&self, ask: impl Fn(&Member) -> T + Sync) -> Vec<(&Member, T)> {
-        thread::scope(|scope| {
-            let ask = &ask;
-            let threads: Vec<_> = self
-                .members
-                .iter()
-                .map(|member| scope.spawn(move || (member, ask(member))))
-                .collect();
-            threads.into_iter().filter_map(|thread| thread.join().ok()).collect()
-        })
+    fn each<T: Send>(&self, ask: impl Fn(&Seen) -> T + Sync) -> Vec<(&Seen, T)> {
+        in_parallel(&self.members, |member| (member, ask(member)))
     }
 
     /// Sends a control request. Returns `None` if the member does not know such requests.
-    fn call<T: DeserializeOwned>(&self, member: &Member, mut request: Value) -> Result<Option<T>, String> {
-        if member.is_java {
-            return Ok(None);
-        }
-        if let Some(login) = &self.login {
-            request["auth"] = login.reveal().into();
-        }
-        match control::call(&self.ask, &member.server, &request) {
-            Ok(answer) => serde_json::from_value(answer).map_err(|error| format!("invalid answer: {error}")),
+    fn call<R: Request>(&self, member: &Seen, request: &R) -> Result<Option<R::Answer>, String> {
+        let answer = match self.login.as_ref().map(Secret::reveal) {
+            // Java logs a warning for each control request.
+            _ if member.runs(Product::Java) => Err(CallError::Unsupported),
+            None => self.ask.call(&member.server, request),
+            auth => self.ask.call(&member.server, &WithAuth { auth, request }),
+        };
+        match answer {
             Err(CallError::Unsupported) => Ok(None),
-            Err(error) => Err(error.to_string()),
+            answer => answer.map(Some).map_err(|error| error.to_string()),
         }
     }
 }

@@ -15,8 +15,9 @@ use crossterm::{cursor, execute, queue};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use signal_hook::consts::{SIGINT, SIGTERM};
+use zebu_client::control::Rates;
 
-use super::load::{Meter, Rates, Report};
+use super::load::{Meter, Report};
 use super::{cell, one_line};
 use crate::common::date::date;
 use crate::common::text::table;
@@ -48,7 +49,7 @@ impl Order {
             .sort_by(|one, other| rate(&other.rates).total_cmp(&rate(&one.rates)));
         report
             .clients
-            .sort_by(|one, other| rate(&other.rates).total_cmp(&rate(&one.rates)));
+            .sort_by(|one, other| rate(&other.load.rates).total_cmp(&rate(&one.load.rates)));
         report.paths.truncate(limit);
         report.clients.truncate(limit);
         report
@@ -89,9 +90,9 @@ pub(super) fn text(report: &Report, width: usize) -> String {
             .and_then(|server| server.id);
         let server = id.map_or_else(|| one_line(&row.server), |id| id.to_string());
         [
-            rates(row.rates),
-            one_line(&row.address),
-            cell(row.session.as_ref()),
+            rates(row.load.rates),
+            one_line(&row.load.address),
+            cell(row.load.session.as_ref()),
             server,
         ]
     }));
@@ -238,7 +239,8 @@ impl Drop for Screen {
 
 #[cfg(test)]
 mod tests {
-    use super::super::load::PathLoad;
+    use zebu_client::control::PathLoad;
+
     use super::*;
 
     #[test]

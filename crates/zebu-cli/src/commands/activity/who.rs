@@ -5,13 +5,14 @@
 use std::time::Duration;
 
 use jiff::SignedDuration;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::json;
-use zebu_client::{Client, ClientConfig, ClientError, Connector, child_path};
+use zebu_client::control::{Connection, GetConnections};
+use zebu_client::ensemble::Seen;
+use zebu_client::{Client, ClientError, Connector, child_path};
 use zebu_proto::{ErrorCode, SessionId};
 
-use super::connections::Connection;
-use super::{Ensemble, Member, Options, WHO_CODES, cell, one_line, print};
+use super::{Ensemble, Options, WHO_CODES, cell, one_line, print};
 use crate::common::exit_codes::{self, Failure};
 use crate::common::path::{Chroot, NodePath};
 use crate::common::text::table;
@@ -69,10 +70,8 @@ impl Who {
             );
             return Err(Failure::of_server(notes.join("; ")));
         }
-        let (clients, unasked) = find_clients(
-            &ensemble,
-            &Vec::from_iter(nodes.iter().map(|(_, session)| session.as_str())),
-        );
+        let sessions = nodes.iter().map(|(_, session)| session.clone());
+        let (clients, unasked) = find_clients(&ensemble, sessions.collect());
         let owners = Vec::from_iter(
             nodes
                 .into_iter()
@@ -95,7 +94,7 @@ impl Who {
 }
 
 impl Owner {
-    fn new(path: &str, session: String, clients: &[(&Member, Connection)]) -> Self {
+    fn new(path: &str, session: String, clients: &[(&Seen, Connection)]) -> Self {
         let own = clients
             .iter()
             .filter(|(_, client)| client.session.as_ref() == Some(&session));
@@ -105,7 +104,7 @@ impl Owner {
             path: path.to_owned(),
             address: found.map(|(_, client)| client.address.clone()),
             server: found.map(|(member, _)| member.server.to_string()),
-            server_id: found.and_then(|(member, _)| member.id),
+            server_id: found.and_then(|(member, _)| Some(member.sid?.0)),
             connected_ms: found.and_then(|(_, client)| client.connected_ms),
             timeout_ms: found.and_then(|(_, client)| client.timeout_ms),
             session,
@@ -114,18 +113,10 @@ impl Owner {
 }
 
 fn connect(ensemble: &Ensemble) -> Result<Client, ClientError> {
-    let config = ClientConfig {
-        servers: ensemble.named.servers.clone(),
-        timeout: ensemble.ask.within.max(Duration::from_secs(10)),
-        read_only: false,
-        frame_bytes_max: 64 << 20,
-        protection: ensemble.ask.protection.clone(),
-    };
-    Connector {
-        config,
-        digest: ensemble.login.clone(),
-    }
-    .connect(|_| {})
+    let timeout = ensemble.ask.within.max(Duration::from_secs(10));
+    let config = ensemble.ask.session(ensemble.named.servers.clone(), timeout, 64 << 20);
+    let digest = ensemble.login.clone();
+    Connector { config, digest }.connect(|_| {})
 }
 
 /// Returns the node if it is ephemeral, and otherwise its ephemeral children, each with its session.
@@ -167,16 +158,12 @@ fn explain(error: &ClientError) -> String {
 }
 
 /// Returns at least the connections of `sessions`, and a note for each member that has not told its connections.
-fn find_clients<'e>(ensemble: &'e Ensemble, sessions: &[&str]) -> (Vec<(&'e Member, Connection)>, Vec<String>) {
-    #[derive(Deserialize)]
-    struct Answer {
-        clients: Vec<Connection>,
-    }
-    let answers = ensemble.each(|member| {
-        match ensemble.call(member, json!({ "command": "connections", "sessions": sessions }))? {
-            Some(Answer { clients }) => Ok(clients),
-            None => ensemble.connections(member),
-        }
+fn find_clients(ensemble: &Ensemble, sessions: Vec<String>) -> (Vec<(&Seen, Connection)>, Vec<String>) {
+    let is_forwarded = false;
+    let request = GetConnections { sessions, is_forwarded };
+    let answers = ensemble.each(|member| match ensemble.call(member, &request)? {
+        Some(answer) => Ok(answer.clients),
+        None => ensemble.connections(member),
     });
     let (mut found, mut notes) = (Vec::new(), ensemble.notes());
     for (member, answer) in answers {

@@ -5,15 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde_json::{Value, json};
 use zebu_client::Server;
-use zebu_client::words::{self, Mode, Refusal};
-use zebu_proto::quorum::QuorumConfig;
+use zebu_client::control::GetSettings;
+use zebu_client::ensemble::{Ask, Seen, Survey, in_parallel, newest_list};
+use zebu_client::words::{self, Mode, Product, Refusal};
 use zebu_server::Config;
 
 use super::finding::Findings;
-use crate::common::ask::{Ask, Seen};
-use crate::common::control;
 use crate::common::verdict::{self, Verdict};
 
 /// Settings that may legitimately differ between servers, as named in the response to the `conf` command.
@@ -68,7 +66,7 @@ impl Members<'_> {
             }
             return;
         }
-        let mut seen = ask.query_all(&self.servers);
+        let mut seen = in_parallel(&self.servers, |server| ask.query(server));
         let is_silent = |one: &Seen| matches!(one.served, Err(Refusal::Silent(_)));
         if !self.are_named && seen.iter().all(is_silent) {
             let servers: Vec<String> = self.servers.iter().map(Server::to_string).collect();
@@ -77,10 +75,13 @@ impl Members<'_> {
             let advice = "only the files were examined; start the servers, or name their client addresses if they run";
             return findings.warning("members", fact, advice);
         }
-        let target = ask.settle(&mut seen);
-        let list = self.list(&seen);
-        let mut verdict = verdict::judge_selection(&list, &seen, target);
-        verdict.problems.extend(ask.reasons_for_not_serving(&seen));
+        let target = verdict::settle(ask, &mut seen);
+        let distributed = self.config.filter(|config| config.is_distributed());
+        let list = newest_list(&seen).or(distributed.map(|config| &config.ensemble.membership));
+        let survey = Survey::new(list.cloned().unwrap_or_default(), seen);
+        let mut verdict = verdict::judge_selection(&survey, target);
+        let mut seen = survey.seen;
+        verdict.problems.extend(verdict::reasons_for_not_serving(ask, &seen));
         report(verdict, &seen, findings);
         seen.iter_mut().for_each(|one| add_settings(ask, one));
         drift(&seen, findings);
@@ -88,17 +89,6 @@ impl Members<'_> {
         open_files(&seen, findings);
         clocks(&seen, findings);
         ephemerals(ask, &seen, findings);
-    }
-
-    /// Returns the newest ensemble membership list that any server reported. If no server reported one, returns the
-    /// list from the configuration file.
-    fn list(&self, seen: &[Seen]) -> QuorumConfig {
-        let answered = seen.iter().filter_map(|one| Some(&one.configured.as_ref().ok()?.list));
-        let newest = answered.max_by_key(|list| (list.version, list.members.len()));
-        let distributed = self.config.filter(|config| config.is_distributed());
-        let listed = distributed.map(|config| &config.ensemble.membership);
-        let list = newest.filter(|list| !list.members.is_empty()).or(listed);
-        list.cloned().unwrap_or_default()
     }
 
     /// Reports settings that have changed in the configuration file since the server started.
@@ -158,14 +148,11 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
 
 /// Adds the settings that `conf` leaves out, if the server reports them. Java servers and earlier releases do not.
 fn add_settings(ask: &Ask, one: &mut Seen) {
-    let is_zebu = one
-        .served
-        .as_ref()
-        .is_ok_and(|served| served.version.starts_with("zebu"));
+    let is_zebu = one.runs(Product::Zebu);
     let (Ok(configured), true) = (&mut one.configured, is_zebu) else {
         return;
     };
-    let Ok(Value::Object(settings)) = control::call(ask, &one.server, &json!({"command": "settings"})) else {
+    let Ok(settings) = ask.call(&one.server, &GetSettings) else {
         return;
     };
     for (key, value) in settings.iter().take(MORE_SETTINGS_MAX) {
@@ -474,11 +461,8 @@ mod tests {
             words::conf(&text).unwrap()
         };
         let seen = ["2000", "3000"].map(|tick| Seen {
-            server: Server::new(&format!("zk{tick}"), 1),
-            served: words::srvr(SRVR),
-            monitored: Err(Refusal::NotAllowed),
             configured: Ok(answers(tick)),
-            digests: Err(Refusal::NotAllowed),
+            ..Seen::new(&Server::new(&format!("zk{tick}"), 1), words::srvr(SRVR))
         });
         let mut findings = Findings::default();
         drift(&seen, &mut findings);
@@ -492,11 +476,8 @@ mod tests {
     #[test]
     fn settings_that_a_server_does_not_report_are_not_called_equal() {
         let seen = [("new", "jute.maxbuffer=1\n"), ("java", "")].map(|(host, more)| Seen {
-            server: Server::new(host, 1),
-            served: words::srvr(SRVR),
-            monitored: Err(Refusal::NotAllowed),
             configured: words::conf(&format!("tickTime=1\nclientPort=1\nserverId=0\n{more}")),
-            digests: Err(Refusal::NotAllowed),
+            ..Seen::new(&Server::new(host, 1), words::srvr(SRVR))
         });
         let mut findings = Findings::default();
         drift(&seen, &mut findings);
@@ -511,14 +492,11 @@ mod tests {
     fn clocks_are_compared_with_each_other() {
         let seen = |ahead_ms: [i64; 2]| {
             ahead_ms.map(|ms| Seen {
-                server: Server::new("zk", 1),
-                served: words::srvr(SRVR),
                 monitored: Ok(words::Monitored {
                     clock_ahead_ms: Some(ms),
                     ..Default::default()
                 }),
-                configured: Err(Refusal::NotAllowed),
-                digests: Err(Refusal::NotAllowed),
+                ..Seen::new(&Server::new("zk", 1), words::srvr(SRVR))
             })
         };
         for (ahead_ms, severity) in [

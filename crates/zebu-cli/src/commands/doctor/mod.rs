@@ -15,16 +15,15 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Args;
+use zebu_client::ensemble::{Known, likely_clients};
 use zebu_client::{Server, Servers};
 use zebu_proto::Sid;
 use zebu_server::Config;
 use zebu_server::config::explain;
 
-use crate::common::ask::Ask;
 use crate::common::exit_codes;
 use crate::common::options::{Defines, ReportOptions};
 use crate::common::protection::ProtectionOptions;
-use crate::common::verdict;
 use finding::{Findings, Severity};
 use members::Members;
 
@@ -77,11 +76,7 @@ impl Doctor {
     pub(crate) fn run(&self) -> ExitCode {
         let findings = match self.examine() {
             Ok(findings) => findings,
-            Err(error) => {
-                // Ignore errors when writing: the exit code is still correct.
-                let _ = writeln!(io::stderr(), "error: {error}");
-                return ExitCode::from(exit_codes::INVALID_ARGUMENTS.0);
-            }
+            Err(error) => return exit_codes::fail(exit_codes::INVALID_ARGUMENTS.0, error),
         };
         let text = match self.report.json {
             true => findings.json(self.report.quiet),
@@ -98,7 +93,10 @@ impl Doctor {
 
     fn examine(&self) -> Result<Findings, String> {
         let (file, named) = subjects(&self.subjects)?;
-        let ask = Ask::without_login(&self.protection, self.timeout).map_err(|error| error.to_string())?;
+        let ask = self
+            .protection
+            .ask_without_login(self.timeout)
+            .map_err(|error| error.to_string())?;
         let mut findings = Findings::default();
         let config = file.and_then(|file| self.configuration(&file, &mut findings));
         if let Some(config) = &config {
@@ -164,13 +162,9 @@ fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), Strin
             continue;
         }
         let named = Servers::parse(subject).map_err(|error| error.to_string())?;
-        for server in named.servers {
-            if !servers.contains(&server) {
-                servers.push(server);
-            }
-        }
+        servers.extend(named.servers);
     }
-    Ok((file, servers))
+    Ok((file, Server::distinct(servers)))
 }
 
 /// Returns the client addresses to query: one for the server that `config` describes, and one for each of the other
@@ -189,14 +183,14 @@ fn listed(config: &Config, uses_tls: bool) -> Vec<Server> {
             .map_or_else(|| "127.0.0.1".to_owned(), |host| host.to_string());
         Server::new(&host, listen.port)
     });
-    let known = own.as_ref().map(|own| verdict::Known {
+    let known = own.as_ref().map(|own| Known {
         sid: own_id,
         port: own.port(),
     });
     let only_tls = uses_tls && !accepts_both;
     let is_other = |sid: &Sid| config.is_distributed() && Some(*sid) != own_id;
     let others = membership.members.keys().copied().filter(is_other);
-    let others = verdict::likely_clients(membership, others, known, only_tls);
+    let others = likely_clients(membership, others, known, only_tls);
     own.into_iter().chain(others).collect()
 }
 

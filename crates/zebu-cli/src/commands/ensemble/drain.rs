@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::json;
+use zebu_client::control::{self, State};
+use zebu_client::ensemble::Survey;
 use zebu_client::words::Mode;
 use zebu_client::{Server, Servers};
 
 use super::operator::{Done, Halt, Operator, Options};
-use super::survey::{State, Survey};
+use super::survey;
 use super::{CODES, leader};
 use crate::common::exit_codes::{self, Failure};
 use crate::common::options::duration;
@@ -55,7 +57,7 @@ impl Drain {
         }
         let operator = &*operator;
         let (survey, before) = operator.until(|| {
-            let survey = Survey::take(operator, None);
+            let survey = survey::take(operator, None);
             let before = self.check(&survey)?;
             self.send(operator, server, &survey, &before)?;
             Ok((survey, before))
@@ -74,7 +76,7 @@ impl Drain {
         let mut text = format!("{server} is drained; clients moved: {}", before.clients);
         json["clients_moved"] = before.clients.into();
         let mut loss = None;
-        match survey.found[0]
+        match survey.seen[0]
             .sid
             .map_or(Ok(None), |sid| leader::move_away(operator, &survey, sid))
         {
@@ -93,7 +95,7 @@ impl Drain {
                 return Err(Failure::of_server(text));
             }
         }
-        operator.within(self.over + operator.timeout, || match State::of(operator, server)? {
+        operator.within(self.over + operator.timeout, || match operator.state(server)? {
             State { draining: false, .. } => Err(Halt::Refused("the drain was undone meanwhile".to_owned())),
             State { clients: 0, .. } => Ok(()),
             State { clients, .. } => Err(Halt::NotYet(format!("{server} is draining; clients left: {clients}"))),
@@ -112,32 +114,33 @@ impl Drain {
     /// that is not possible, the drain begins, and is undone unless a second survey still finds a quorum: of drains at the
     /// same time, the later one then sees the earlier one.
     fn send(&self, operator: &Operator, server: &Server, survey: &Survey, before: &State) -> Result<(), Halt> {
-        let undo = || {
-            operator
-                .call(server, json!({"command": "drain", "undo": true}))
-                .map(drop)
+        let mut request = control::Drain::default();
+        let ending = control::Drain {
+            undo: Some(true),
+            ..request
         };
+        let undo = || operator.call(server, &ending).map(drop);
         if self.undo {
             return undo();
         }
-        let sid = survey.found[0].sid;
+        let sid = survey.seen[0].sid;
         let needs_quorum = !self.force && sid.is_some_and(|sid| survey.list.is_participant(sid));
         let must_check = needs_quorum && !survey.has_seen_quorum(sid);
-        let mut request = json!({"command": "drain", "over_ms": self.over.as_millis()});
-        if before.asks_to_drain() {
-            request["force"] = self.force.into();
-            request["must_check"] = must_check.into();
+        request.over_ms = self.over.as_millis().try_into().ok();
+        // Servers ask their leader before a drain since they count lost clients.
+        if before.clients_lost.is_some() {
+            (request.force, request.must_check) = (Some(self.force), Some(must_check));
         } else if must_check {
             return Err(Halt::Refused(format!(
                 "{server} runs an earlier zebu, and does not know which servers are draining; name the client ports of the other members with --others, or use --force"
             )));
         }
-        let is_checked = operator.call(server, request)?["checked"] == true;
+        let is_checked = operator.call(server, &request)?.checked == Some(true);
         if !needs_quorum || is_checked {
             return Ok(());
         }
-        let after = Survey::take(operator, None);
-        let lack = match after.check_quorum(&survey.list, sid) {
+        let after = survey::take(operator, None);
+        let lack = match survey::check_quorum(&after, &survey.list, sid) {
             Ok(()) if after.has_seen_quorum(sid) => return Ok(()),
             Ok(()) => Halt::Down("this would cost the quorum: too few of the other voters answer".to_owned()),
             Err(lack) => lack,
@@ -151,8 +154,8 @@ impl Drain {
 
     /// Returns the state of the server, if the ensemble can do without it.
     fn check(&self, survey: &Survey) -> Result<State, Halt> {
-        let own = &survey.found[0];
-        let state = own.state.clone().ok_or_else(|| own.trouble())?;
+        let own = &survey.seen[0];
+        let state = own.state.clone().ok_or_else(|| survey::trouble(own))?;
         if self.undo || self.force {
             return Ok(state);
         }
@@ -162,7 +165,7 @@ impl Drain {
         }
         // A server that withholds its list also refuses the drain, and says which login it needs.
         if own.sid.is_some_and(|sid| survey.list.is_participant(sid)) {
-            survey.check_quorum(&survey.list, own.sid)?;
+            survey::check_quorum(survey, &survey.list, own.sid)?;
         }
         Ok(state)
     }

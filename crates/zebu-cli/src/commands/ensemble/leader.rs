@@ -2,11 +2,13 @@
 
 use clap::Args;
 use serde_json::json;
+use zebu_client::control;
+use zebu_client::ensemble::{Seen, Survey};
 use zebu_proto::Sid;
 
 use super::CODES;
 use super::operator::{Done, Halt, Operator, Options};
-use super::survey::{Found, State, Survey};
+use super::survey;
 use crate::common::exit_codes::{self, Failure};
 
 /// Hand the leadership to another server, without disconnecting clients.
@@ -30,7 +32,7 @@ pub(crate) struct MoveLeader {
 impl MoveLeader {
     pub(super) fn run(&self, operator: &Operator) -> Result<Done, Failure> {
         let (before, old, successor) = operator.until(|| {
-            let survey = Survey::of_ensemble(operator, None)?;
+            let survey = survey::of_ensemble(operator, None)?;
             let (old, successor) = ask(operator, &survey, self.id.map(Sid))?;
             Ok((survey, old, successor))
         })?;
@@ -90,15 +92,15 @@ pub(super) fn move_away(operator: &Operator, survey: &Survey, sid: Sid) -> Resul
 }
 
 /// Returns the leader, if it can hand over.
-fn leader(survey: &Survey) -> Result<(Sid, &Found), Halt> {
+fn leader(survey: &Survey) -> Result<(Sid, &Seen), Halt> {
     let Some(leader) = survey.leader() else {
-        return Err(Halt::Down(match survey.found.iter().any(Found::is_up) {
+        return Err(Halt::Down(match survey.seen.iter().any(Seen::is_up) {
             true => "the leader cannot be reached; name the client ports of all members with --server".to_owned(),
             false => "the ensemble has no leader; see zebu status".to_owned(),
         }));
     };
     let sid = leader.sid.filter(|_| leader.state.is_some());
-    Ok((sid.ok_or_else(|| leader.trouble())?, leader))
+    Ok((sid.ok_or_else(|| survey::trouble(leader))?, leader))
 }
 
 /// Asks the leader to hand over. Returns the leader, and the successor that was named to it.
@@ -109,8 +111,8 @@ fn ask(operator: &Operator, survey: &Survey, wanted: Option<Sid>) -> Result<(Sid
         Some(sid) => check_fit(survey, sid).map(|()| wanted)?,
         None => choose(survey, old)?,
     };
-    let request = json!({"command": "move_leader", "to": successor.map(|sid| sid.0)});
-    operator.call(&leader.seen.server, request)?;
+    let to = successor.map(|sid| sid.0);
+    operator.call(&leader.server, &control::MoveLeader { to })?;
     Ok((old, successor))
 }
 
@@ -132,7 +134,7 @@ fn choose(survey: &Survey, old: Sid) -> Result<Option<Sid>, Halt> {
 
 /// Checks what the leader does not know about a successor.
 fn check_fit(survey: &Survey, sid: Sid) -> Result<(), Halt> {
-    match survey.member(sid).and_then(Found::complaint) {
+    match survey.member(sid).and_then(Seen::complaint) {
         Some(complaint) => Err(Halt::Down(format!("server {sid} cannot lead: {complaint}"))),
         // The leader notices a frozen follower only after a while.
         None if survey.member(sid).is_some_and(|one| !one.is_up()) => {
@@ -146,15 +148,15 @@ fn check_fit(survey: &Survey, sid: Sid) -> Result<(), Halt> {
 fn await_successor(operator: &Operator, before: &Survey) -> Result<Moved, Failure> {
     operator.until(|| {
         let (old, leader) = leader(before)?;
-        let state = State::of(operator, &leader.seen.server).map_err(Halt::after_change)?;
+        let state = operator.state(&leader.server).map_err(Halt::after_change)?;
         match state.leader.map(Sid) {
             None => Err(Halt::NotYet(format!(
                 "server {old} has stepped down, and has no leader"
             ))),
             Some(new) if new == old => Err(Halt::NotYet(format!("server {old} still leads; see its log"))),
             Some(new) => {
-                let now = Survey::of_ensemble(operator, None).map_err(Halt::after_change)?;
-                now.check_back(before)?;
+                let now = survey::of_ensemble(operator, None).map_err(Halt::after_change)?;
+                survey::check_back(&now, before)?;
                 Ok(Moved {
                     leader: new,
                     clients_lost: now.clients_lost(before),

@@ -13,9 +13,9 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use serde_json::json;
+use zebu_client::ensemble::printable;
 
 use self::operator::{Done, Operator, Options};
-use crate::common::control;
 use crate::common::exit_codes::{self, Failure};
 
 /// The exit codes of `zebu move-leader`, `zebu drain` and `zebu member`.
@@ -52,9 +52,9 @@ fn report(options: &Options, work: impl FnOnce(&mut Operator) -> Result<Done, Fa
     let result = Operator::new(options).and_then(|mut operator| work(&mut operator));
     let _ = match (&result, options.json) {
         (Ok(done), true) => writeln!(io::stdout(), "{:#}", done.json),
-        (Ok(done), false) => writeln!(io::stdout(), "{}", control::printable(done.text.trim_end())),
+        (Ok(done), false) => writeln!(io::stdout(), "{}", printable(done.text.trim_end())),
         (Err(failure), true) => writeln!(io::stderr(), "{}", json!({"error": failure.text})),
-        (Err(failure), false) => writeln!(io::stderr(), "error: {}", control::printable(&failure.text)),
+        (Err(failure), false) => writeln!(io::stderr(), "error: {}", printable(&failure.text)),
     };
     result.map_or_else(|failure| failure.code.into(), |_| ExitCode::SUCCESS)
 }

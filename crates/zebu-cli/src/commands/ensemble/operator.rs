@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::Value;
+use zebu_client::control::{GetState, Request, State, WithAuth};
+use zebu_client::ensemble::{Ask, CallError, printable};
 use zebu_client::{Server, Servers};
 use zebu_proto::Secret;
 
-use crate::common::ask::Ask;
-use crate::common::control::{self, CallError};
 use crate::common::exit_codes::Failure;
 use crate::common::options::AuthOptions;
 use crate::common::protection::ProtectionOptions;
@@ -69,6 +69,15 @@ pub(super) enum Halt {
 }
 
 impl Halt {
+    fn of_call(server: &Server, error: &CallError) -> Self {
+        let text = format!("{server}: {error}");
+        match error {
+            CallError::Refused(401, _) => Self::Refused(format!("{text}; {LOGIN_HINT}")),
+            CallError::Refused(409, _) | CallError::Silent(_) => Self::Down(text),
+            CallError::Refused(..) | CallError::Unsupported | CallError::Invalid(_) => Self::Refused(text),
+        }
+    }
+
     /// After a change, servers are expected to be missing for a while.
     pub(super) fn after_change(self) -> Self {
         match self {
@@ -96,7 +105,7 @@ impl Operator {
             // The members do not depend on the chroot of a connect string.
             named: Servers::parse(&options.servers)?.servers,
             auth: options.auth.digest()?,
-            ask: Ask::with_login(&options.protection, ANSWER_MS.min(options.timeout))?,
+            ask: options.protection.ask(ANSWER_MS.min(options.timeout))?,
             timeout: Duration::from_millis(options.timeout.into()),
             waits: options.wait,
             is_quiet: options.json,
@@ -104,30 +113,20 @@ impl Operator {
     }
 
     /// Sends a control request with the user's login.
-    pub(super) fn call(&self, server: &Server, request: Value) -> Result<Value, Halt> {
-        self.call_by(control::call_with_login, server, request)
+    pub(super) fn call<R: Request>(&self, server: &Server, request: &R) -> Result<R::Answer, Halt> {
+        let answer = self.ask.call_with_login(server, &self.with_auth(request));
+        answer.map_err(|error| Halt::of_call(server, &error))
     }
 
-    /// Like [`Self::call`], but without SASL, whose logins are too costly for a request that is repeated often.
-    pub(super) fn poll(&self, server: &Server, request: Value) -> Result<Value, Halt> {
-        self.call_by(control::call, server, request)
+    /// Asks for a server's state without SASL, whose logins are too costly for a request that is repeated often.
+    pub(super) fn state(&self, server: &Server) -> Result<State, Halt> {
+        let answer = self.ask.call(server, &self.with_auth(&GetState));
+        answer.map_err(|error| Halt::of_call(server, &error))
     }
 
-    fn call_by(
-        &self,
-        call: fn(&Ask, &Server, &Value) -> Result<Value, CallError>,
-        server: &Server,
-        mut request: Value,
-    ) -> Result<Value, Halt> {
-        request["auth"] = self.auth.as_ref().map(Secret::reveal).into();
-        call(&self.ask, server, &request).map_err(|error| {
-            let text = format!("{server}: {error}");
-            match error {
-                CallError::Refused { status: 401, .. } => Halt::Refused(format!("{text}; {LOGIN_HINT}")),
-                CallError::Refused { status: 409, .. } | CallError::Silent(_) => Halt::Down(text),
-                CallError::Refused { .. } | CallError::Unsupported => Halt::Refused(text),
-            }
-        })
+    fn with_auth<'a, R>(&'a self, request: &'a R) -> WithAuth<'a, R> {
+        let auth = self.auth.as_ref().map(Secret::reveal);
+        WithAuth { auth, request }
     }
 
     /// Repeats an attempt until it succeeds, is refused, or the time limit has passed.
@@ -167,7 +166,7 @@ impl Operator {
     /// Tells the user something that is not part of the result.
     pub(super) fn note(&self, text: &str) {
         if !self.is_quiet {
-            let _ = writeln!(io::stderr(), "{}", control::printable(text));
+            let _ = writeln!(io::stderr(), "{}", printable(text));
         }
     }
 }

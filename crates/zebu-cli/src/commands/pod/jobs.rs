@@ -1,7 +1,7 @@
 //! The chart's hooks. They compare the release with the running ensemble, so they also work in a rollback, and with
 //! tools that render the chart without a cluster.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -12,6 +12,8 @@ use std::time::{Duration, Instant};
 use clap::{Args, Parser};
 use zebu_client::{Client, Servers};
 use zebu_proto::acl::{Acl, Perms};
+use zebu_proto::quorum::QuorumConfig;
+use zebu_tree::CONFIG;
 
 use crate::common::options::SessionOptions;
 
@@ -51,7 +53,7 @@ struct Connection {
 enum Change<'a> {
     None,
     Add(&'a str),
-    Remove(u64),
+    Remove(i64),
 }
 
 impl Job {
@@ -75,8 +77,10 @@ impl Job {
             return Ok(false);
         };
         let previous = std::fs::read_to_string(path)?;
-        let wanted = self.wanted.iter().filter_map(|line| id_of(line));
-        Ok(!previous.lines().filter_map(id_of).eq(wanted))
+        // Only the keys are compared, because the upgrade may be the repair of an invalid address.
+        let keys = previous.lines().filter_map(|line| Some(line.split_once('=')?.0));
+        let wanted = self.wanted.iter().filter_map(|line| Some(line.split_once('=')?.0));
+        Ok(!keys.filter(|key| key.starts_with("server.")).eq(wanted))
     }
 
     pub(super) fn grow(&self) -> Result<()> {
@@ -145,29 +149,25 @@ impl Job {
     }
 }
 
-fn members(client: &Client) -> Result<BTreeSet<u64>> {
-    const CONFIG: &str = "/zookeeper/config";
+fn members(client: &Client) -> Result<BTreeSet<i64>> {
     client.sync(CONFIG)?;
-    let list = client.data(CONFIG, false)?.0.unwrap_or_default();
-    Ok(String::from_utf8_lossy(&list).lines().filter_map(id_of).collect())
-}
-
-fn id_of(line: &str) -> Option<u64> {
-    line.strip_prefix("server.")?.split_once('=')?.0.parse().ok()
+    let list = QuorumConfig::from_bytes(&client.data(CONFIG, false)?.0.unwrap_or_default())?;
+    Ok(list.members.keys().map(|sid| sid.0).collect())
 }
 
 /// A new pod starts with the list of the release. That is safe only if each majority of this list overlaps with each
 /// majority of the current one, so the two may differ by one member.
-fn change<'a>(current: &BTreeSet<u64>, lines: &'a [String]) -> Result<Change<'a>> {
-    let wanted: BTreeSet<u64> = lines.iter().filter_map(|line| id_of(line)).collect();
+fn change<'a>(current: &BTreeSet<i64>, lines: &'a [String]) -> Result<Change<'a>> {
+    let mut by_id = BTreeMap::new();
+    for line in lines {
+        by_id.extend(QuorumConfig::parse(line)?.members.keys().map(|sid| (sid.0, line)));
+    }
+    let wanted: BTreeSet<i64> = by_id.keys().copied().collect();
     match Vec::from_iter(current.symmetric_difference(&wanted))[..] {
         [] => Ok(Change::None),
         // A standalone server has no list.
         [_] if current.is_empty() => Ok(Change::None),
-        [&id] => {
-            let line = lines.iter().find(|line| id_of(line) == Some(id));
-            Ok(line.map_or(Change::Remove(id), |line| Change::Add(line)))
-        }
+        [&id] => Ok(by_id.get(&id).map_or(Change::Remove(id), |line| Change::Add(line))),
         _ => Err(format!(
             "the ensemble has the members {current:?}, and the release would have {wanted:?}; upgrade with \
              replicaCount={} first, then change it by one in each upgrade",
@@ -184,7 +184,7 @@ mod tests {
     #[test]
     fn members_change_by_one_at_most() {
         let lines: Vec<_> = (1..=5).map(|id| format!("server.{id}=zk:1:2")).collect();
-        let step = |from: u64, to: usize| change(&(1..=from).collect(), &lines[..to]).ok();
+        let step = |from: i64, to: usize| change(&(1..=from).collect(), &lines[..to]).ok();
         assert_eq!(step(3, 3), Some(Change::None));
         assert_eq!(step(0, 1), Some(Change::None));
         assert_eq!(step(3, 4), Some(Change::Add("server.4=zk:1:2")));

@@ -3,10 +3,11 @@
 mod files;
 mod jobs;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Subcommand;
+
+use crate::common::exit_codes::fail;
 
 /// Steps that the Helm chart runs in its pods.
 #[derive(Subcommand)]
@@ -29,10 +30,6 @@ impl Pod {
             Self::Grow(job) => job.grow(),
             Self::Protect(job) => job.protect(),
         };
-        let Err(error) = result else {
-            return ExitCode::SUCCESS;
-        };
-        let _ = writeln!(io::stderr(), "error: {error}");
-        ExitCode::FAILURE
+        result.map_or_else(|error| fail(1, error), |()| ExitCode::SUCCESS)
     }
 }

@@ -8,11 +8,12 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
+use zebu_client::ensemble::Survey;
 use zebu_client::{Server, Servers};
 
-use crate::common::ask::Ask;
-use crate::common::exit_codes::Failure;
+use crate::common::exit_codes::{Failure, fail};
 use crate::common::protection::ProtectionOptions;
+use crate::common::verdict;
 use report::Report;
 
 /// Show an ensemble's leader, and check that every server is running, is up to date and has the same data.
@@ -50,15 +51,15 @@ impl Status {
     pub(crate) fn run(&self) -> ExitCode {
         let ready = self
             .parse_servers()
-            .and_then(|servers| Ok((servers, Ask::with_login(&self.protection, self.timeout)?)));
+            .and_then(|servers| Ok((servers, self.protection.ask(self.timeout)?)));
         let (servers, ask) = match ready {
             Ok(ready) => ready,
-            Err(failure) => {
-                eprintln!("error: {}", failure.text);
-                return ExitCode::from(failure.code);
-            }
+            Err(failure) => return fail(failure.code, failure.text),
         };
-        let report = check_ensemble(&ask, &servers);
+        let mut survey = Survey::take(&ask, &servers);
+        let target = verdict::settle(&ask, &mut survey.seen);
+        let reasons = verdict::reasons_for_not_serving(&ask, &survey.seen);
+        let report = Report::new(survey, target).with_problems(reasons);
         let text = if self.json { report.json() } else { report.text() };
         // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
         // still correct.
@@ -79,20 +80,8 @@ impl Status {
                     named.chroot
                 )));
             }
-            for server in named.servers {
-                if !servers.contains(&server) {
-                    servers.push(server);
-                }
-            }
+            servers.extend(named.servers);
         }
-        Ok(servers)
+        Ok(Server::distinct(servers))
     }
-}
-
-/// Queries the named servers and the other members of their ensemble, and checks the responses.
-fn check_ensemble(ask: &Ask, named: &[Server]) -> Report {
-    let (list, mut seen) = ask.discover(named);
-    let target = ask.settle(&mut seen);
-    let reasons = ask.reasons_for_not_serving(&seen);
-    Report::new(list, seen, target).with_problems(reasons)
 }

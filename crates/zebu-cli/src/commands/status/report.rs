@@ -3,11 +3,9 @@
 use std::fmt::Write as _;
 
 use serde_json::{Value, json};
+use zebu_client::ensemble::{Seen, Survey, client_of};
 use zebu_client::words::{Mode, Refusal, Zxid};
-use zebu_proto::Sid;
-use zebu_proto::quorum::QuorumConfig;
 
-use crate::common::ask::Seen;
 use crate::common::size::size;
 use crate::common::text::table;
 use crate::common::verdict::{self, Verdict, trees};
@@ -31,8 +29,7 @@ const HEADS: [&str; 12] = [
 /// The responses from all queried servers, and the problems found in them.
 #[derive(Debug)]
 pub(crate) struct Report {
-    list: QuorumConfig,
-    seen: Vec<Seen>,
+    survey: Survey,
     verdict: Verdict,
     /// The leader's zxid when it was first queried.
     target: Option<Zxid>,
@@ -41,11 +38,10 @@ pub(crate) struct Report {
 impl Report {
     /// Analyzes the servers' responses. `target` is the zxid that the leader reported when it was first queried; the
     /// other servers are expected to reach it.
-    pub(crate) fn new(list: QuorumConfig, seen: Vec<Seen>, target: Option<Zxid>) -> Self {
-        let verdict = verdict::judge(&list, &seen, target);
+    pub(crate) fn new(survey: Survey, target: Option<Zxid>) -> Self {
+        let verdict = verdict::judge(&survey, target);
         Self {
-            list,
-            seen,
+            survey,
             verdict,
             target,
         }
@@ -65,16 +61,16 @@ impl Report {
     /// Formats the result as a table, followed by one line for each note and problem.
     pub(crate) fn text(&self) -> String {
         let mut rows = vec![HEADS.map(str::to_owned)];
-        rows.extend((0..self.seen.len()).map(|index| self.row(index)));
+        rows.extend(self.survey.seen.iter().map(|one| self.row(one)));
         let mut text = table(&rows);
-        if !self.list.members.is_empty() {
-            let voters = self.list.participants().count();
-            let observers = self.list.observers().count();
+        if !self.survey.list.members.is_empty() {
+            let voters = self.survey.list.participants().count();
+            let observers = self.survey.list.observers().count();
             // Writing to a string cannot fail.
             let _ = writeln!(
                 text,
                 "list of servers {}: {voters} with a vote, {observers} without",
-                self.list.version
+                self.survey.list.version
             );
         }
         for note in &self.verdict.notes {
@@ -96,9 +92,8 @@ impl Report {
         text
     }
 
-    fn row(&self, index: usize) -> [String; HEADS.len()] {
-        let one = &self.seen[index];
-        let sid = self.sid(index).map_or("-".to_owned(), |sid| sid.to_string());
+    fn row(&self, one: &Seen) -> [String; HEADS.len()] {
+        let sid = one.sid.map_or("-".to_owned(), |sid| sid.to_string());
         let none = || "-".to_owned();
         match &one.served {
             Err(refusal) => {
@@ -139,16 +134,16 @@ impl Report {
 
     /// Formats the result as one JSON document. Zxids are hexadecimal strings, as in the output of `zebu shell`.
     pub(crate) fn json(&self) -> String {
-        let servers: Vec<Value> = (0..self.seen.len()).map(|index| self.server(index)).collect();
-        let members = self.list.members.iter().map(|(sid, member)| {
-            let client = verdict::client_of(&self.list, *sid).map(|server| server.to_string());
+        let servers: Vec<Value> = self.survey.seen.iter().map(|one| self.server(one)).collect();
+        let members = self.survey.list.members.iter().map(|(sid, member)| {
+            let client = client_of(&self.survey.list, *sid).map(|server| server.to_string());
             json!({ "id": sid.0, "role": member.role.name(), "client": client })
         });
         let document = json!({
             "ok": self.is_healthy(),
             "servers": servers,
             "list": {
-                "version": self.list.version.to_string(),
+                "version": self.survey.list.version.to_string(),
                 "members": members.collect::<Vec<_>>(),
             },
             "problems": self.verdict.problems,
@@ -159,9 +154,8 @@ impl Report {
         format!("{document:#}\n")
     }
 
-    fn server(&self, index: usize) -> Value {
-        let one = &self.seen[index];
-        let id = self.sid(index).map(|sid| sid.0);
+    fn server(&self, one: &Seen) -> Value {
+        let id = one.sid.map(|sid| sid.0);
         let served = match &one.served {
             Err(refusal) => {
                 return json!({ "server": one.server.to_string(), "id": id, "mode": null, "state": what(refusal) });
@@ -191,10 +185,6 @@ impl Report {
         })
     }
 
-    fn sid(&self, index: usize) -> Option<Sid> {
-        verdict::member_of(&self.list, &self.seen, index)
-    }
-
     /// Returns the leader's counts of synced voting followers and synced observers, in that order. Returns `None` if
     /// the given server is not the leader or did not report the counts.
     fn synced(&self, one: &Seen) -> Option<(u64, u64)> {
@@ -214,7 +204,7 @@ impl Report {
     /// Compares this server's tree digest (checksum) with the leader's, at the latest transaction for which both have
     /// one. Returns that transaction's zxid and whether the digests match.
     fn compared(&self, one: &Seen) -> Option<(Zxid, bool)> {
-        let (leader, _) = verdict::leader(&self.seen)?;
+        let (leader, _) = verdict::leader(&self.survey.seen)?;
         trees::compared(leader, one)
     }
 }

@@ -1,10 +1,10 @@
 //! Tests which problems and notes are reported for faulty ensembles.
 
 use super::report::Report;
-use crate::common::ask::Seen;
 use crate::common::verdict::{Verdict, judge, judge_selection};
 use zebu_client::Server;
-use zebu_client::words::{Configured, Digests, Mode, Monitored, Refusal, Served, Zxid};
+use zebu_client::ensemble::{Seen, Survey};
+use zebu_client::words::{Configured, Digests, Mode, Monitored, Product, Refusal, Served, Zxid};
 use zebu_proto::quorum::QuorumConfig;
 
 const EPOCH: u64 = 0x2_0000_0000;
@@ -18,7 +18,10 @@ fn list() -> QuorumConfig {
 fn serving(sid: i64, mode: Mode, counter: u64) -> Seen {
     Seen {
         server: Server::new(&format!("zk{sid}"), 2181),
+        sid: None,
+        state: None,
         served: Ok(Served {
+            product: Product::Zebu,
             version: "zebu 0.1.0".to_owned(),
             mode,
             zxid: Zxid(EPOCH + counter),
@@ -44,13 +47,11 @@ fn serving(sid: i64, mode: Mode, counter: u64) -> Seen {
 }
 
 fn refusing(sid: i64, refusal: &Refusal) -> Seen {
-    Seen {
-        server: Server::new(&format!("zk{sid}"), 2181),
-        served: Err(refusal.clone()),
-        monitored: Err(refusal.clone()),
-        configured: Err(refusal.clone()),
-        digests: Err(refusal.clone()),
-    }
+    Seen::new(&Server::new(&format!("zk{sid}"), 2181), Err(refusal.clone()))
+}
+
+fn survey(list: &QuorumConfig, seen: &[Seen]) -> Survey {
+    Survey::new(list.clone(), seen.to_vec())
 }
 
 fn three() -> [Seen; 3] {
@@ -62,16 +63,11 @@ fn three() -> [Seen; 3] {
 }
 
 fn only_srvr(one: Seen) -> Seen {
-    Seen {
-        monitored: Err(Refusal::NotAllowed),
-        configured: Err(Refusal::NotAllowed),
-        digests: Err(Refusal::NotAllowed),
-        ..one
-    }
+    Seen::new(&one.server, one.served)
 }
 
 fn check(seen: &[Seen], problems: &[&str]) -> Verdict {
-    let verdict = judge(&list(), seen, Some(Zxid(EPOCH + 200)));
+    let verdict = judge(&survey(&list(), seen), Some(Zxid(EPOCH + 200)));
     let matches = |(found, expected): (&String, &&str)| found.starts_with(expected);
     assert!(
         verdict.problems.len() == problems.len() && verdict.problems.iter().zip(problems).all(matches),
@@ -114,7 +110,7 @@ fn silent_server_is_named_with_its_number() {
 
 #[test]
 fn servers_outside_of_a_selection_are_notes() {
-    let verdict = judge_selection(&list(), &three()[1..], Some(Zxid(EPOCH + 200)));
+    let verdict = judge_selection(&survey(&list(), &three()[1..]), Some(Zxid(EPOCH + 200)));
     assert_eq!(verdict.problems, [""; 0]);
     assert!(verdict.notes[0].starts_with("server.1 at zk1 was not queried"));
 }
@@ -124,14 +120,14 @@ fn members_with_unknown_client_ports_are_notes() {
     let lines = [1, 2, 3].map(|sid| format!("server.{sid}=zk{sid}:2888:3888"));
     let list = QuorumConfig::parse(&lines.join("\n")).unwrap();
     let seen = three();
-    let verdict = judge(&list, &seen[..1], None);
+    let verdict = judge(&survey(&list, &seen[..1]), None);
     assert_eq!(verdict.problems, [""; 0]);
     assert!(verdict.is_partial);
     assert_eq!(verdict.notes[0], "zk1:2181 follows a leader that was not queried");
     assert!(verdict.notes[1].starts_with("server.2 at zk2 was not queried, since the list"));
     assert!(verdict.notes[2].starts_with("server.3 at zk3 was not queried, since the list"));
     // A missing leader is a problem even if some servers could not be queried.
-    let verdict = judge(&list, &[refusing(1, &Refusal::NotServing)], None);
+    let verdict = judge(&survey(&list, &[refusing(1, &Refusal::NotServing)]), None);
     assert!(verdict.problems[0].starts_with("no queried server leads"));
 }
 
@@ -188,7 +184,7 @@ fn digest_mismatches_are_a_problem_on_zebu_and_a_note_on_java() {
         &seen,
         &["the tree of zk3:2181 does not have the digests that its transactions predict (3 mismatches)"],
     );
-    seen[2].served.as_mut().unwrap().version = "Java 3.9.5".to_owned();
+    seen[2].served.as_mut().unwrap().product = Product::Java;
     assert_eq!(check(&seen, &[]).notes.len(), 1);
 }
 
@@ -200,7 +196,7 @@ fn follower_is_up_to_date_in_a_new_epoch_without_transactions() {
         serving(3, Mode::Follower, 0),
     ];
     seen[0].served.as_mut().unwrap().zxid = Zxid(0x1_0000_0007);
-    let verdict = judge(&list(), &seen, Some(Zxid(EPOCH)));
+    let verdict = judge(&survey(&list(), &seen), Some(Zxid(EPOCH)));
     assert_eq!(verdict.problems, [""; 0]);
     assert_eq!(verdict.notes, ["epoch 2 has no transaction yet"]);
 }
@@ -230,13 +226,13 @@ fn one_standalone_server_is_healthy_and_two_are_not_an_ensemble() {
         seen
     };
     let none = QuorumConfig::default();
-    assert_eq!(judge(&none, &[alone(1)], None), Verdict::default());
-    let verdict = judge(&none, &[alone(1), alone(2)], None);
+    assert_eq!(judge(&survey(&none, &[alone(1)]), None), Verdict::default());
+    let verdict = judge(&survey(&none, &[alone(1), alone(2)]), None);
     assert!(verdict.problems[0].starts_with("zk1:2181 and zk2:2181 are standalone servers"));
-    let verdict = judge(&none, &[serving(1, Mode::Leader, 5)], None);
+    let verdict = judge(&survey(&none, &[serving(1, Mode::Leader, 5)]), None);
     assert!(verdict.problems[0].starts_with("zk1:2181 does not report which servers"));
     let nonsense = Refusal::Nonsense("\u{1b}[2J".to_owned());
-    let verdict = judge(&none, &[refusing(1, &nonsense)], None);
+    let verdict = judge(&survey(&none, &[refusing(1, &nonsense)]), None);
     assert_eq!(
         verdict.problems,
         ["zk1:2181 does not answer like a ZooKeeper server (\"\\u{1b}[2J\"): is this its client port?"]
@@ -261,7 +257,7 @@ fn table_and_json_show_the_same_result() {
     let mut seen = three().to_vec();
     seen[0] = refusing(1, &Refusal::NotServing);
     seen[2] = serving(3, Mode::Follower, 198);
-    let report = Report::new(list(), seen, Some(Zxid(EPOCH + 200)));
+    let report = Report::new(survey(&list(), &seen), Some(Zxid(EPOCH + 200)));
     assert!(!report.is_healthy());
     let expected = "\
 SERVER    ID  MODE         VERSION     EPOCH  ZXID         SYNCED  DIGEST                CONNECTIONS  OUTSTANDING  SIZE     LAG
@@ -294,7 +290,7 @@ fn conditions_of_a_server_are_reported_with_srvr_alone() {
         ["zk1:2181: d"]
     );
     seen[0].served.as_mut().unwrap().conditions.drain(..2);
-    let report = Report::new(list(), seen.to_vec(), None);
+    let report = Report::new(survey(&list(), &seen), None);
     assert!(report.is_healthy() && report.text().ends_with("no problems, but warnings\n"));
 }
 
@@ -344,7 +340,7 @@ fn full_disk_hanging_words_and_a_replaced_leader_are_problems() {
 
 #[test]
 fn selection_of_servers_with_the_defaults_of_java_needs_no_list() {
-    let problems = |seen: &[Seen]| judge_selection(&QuorumConfig::default(), seen, None).problems;
+    let problems = |seen: &[Seen]| judge_selection(&survey(&QuorumConfig::default(), seen), None).problems;
     let mut seen = three().map(only_srvr);
     assert_eq!(problems(&seen), [""; 0]);
     assert_eq!(problems(&seen[..1]), [""; 0]);
@@ -367,12 +363,4 @@ fn wildcard_in_the_own_line_of_each_server_is_no_difference() {
         members.values_mut().nth(index).unwrap().addresses[0].host = "0.0.0.0".to_owned();
     }
     check(&seen, &[]);
-}
-
-#[test]
-fn server_with_a_wildcard_in_its_own_line_is_not_queried_twice() {
-    let mut list = list();
-    list.members.values_mut().next().unwrap().addresses[0].host = "0.0.0.0".to_owned();
-    let others = crate::common::ask::unqueried_members(&list, &three().map(only_srvr)[..2], false);
-    assert_eq!(others, [Server::new("zk3", 2181)]);
 }

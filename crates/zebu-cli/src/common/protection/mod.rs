@@ -4,9 +4,11 @@ mod java;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::Args;
 use thiserror::Error;
+use zebu_client::ensemble::Ask;
 use zebu_client::{Login, Protection, ServerPrincipals};
 use zebu_proto::{Secret, text};
 use zebu_sasl::{ClientLogin, JaasFile, KerberosSettings, LoginError, Service};
@@ -114,6 +116,21 @@ impl ProtectionError {
 }
 
 impl ProtectionOptions {
+    /// Prepares for queries that may need a session. Loads the keys, certificates and passwords, and logs in to
+    /// Kerberos if configured. `timeout_ms` is the timeout for each response.
+    pub(crate) fn ask(&self, timeout_ms: u32) -> Result<Ask, ProtectionError> {
+        let protection = self.protection(&self.java_properties()?)?;
+        let within = Duration::from_millis(timeout_ms.into());
+        Ok(Ask { protection, within })
+    }
+
+    /// Prepares to send four-letter words and HTTP requests. They need no login, so they work even if Kerberos is down.
+    pub(crate) fn ask_without_login(&self, timeout_ms: u32) -> Result<Ask, ProtectionError> {
+        let protection = self.without_login()?;
+        let within = Duration::from_millis(timeout_ms.into());
+        Ok(Ask { protection, within })
+    }
+
     /// Reads the Java client settings. With `--java-flags`, reads them from environment variables. With
     /// `--client-configuration`, reads them from the given file. The two options can be combined.
     ///

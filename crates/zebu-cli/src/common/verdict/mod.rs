@@ -1,16 +1,16 @@
 //! Diagnoses problems in an ensemble, and suggests solutions.
 
+mod settle;
 pub(crate) mod trees;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
 
-use zebu_client::Server;
+use zebu_client::ensemble::{Seen, Survey, client_of, is_wildcard};
 use zebu_client::words::{Level, Mode, Refusal, Served, Zxid, clean};
 use zebu_proto::Sid;
 use zebu_proto::quorum::QuorumConfig;
 
-use super::ask::Seen;
+pub(crate) use settle::{reasons_for_not_serving, settle};
 
 const READS_ONLY: &str =
     "has no leader and serves reads only: start a quorum of the servers, and check their connections";
@@ -31,84 +31,6 @@ pub(crate) struct Verdict {
     has_selection: bool,
 }
 
-/// Finds the ensemble member that corresponds to a queried server. Matches by the id that the server reported, by
-/// client address, or by host name. The host name is used only if no other member or queried server is on the same
-/// host.
-pub(crate) fn member_of(list: &QuorumConfig, seen: &[Seen], index: usize) -> Option<Sid> {
-    let one = &seen[index];
-    if let Ok(configured) = &one.configured {
-        return configured.sid.map(Sid).filter(|sid| list.members.contains_key(sid));
-    }
-    let by_client = list.members.iter().find(|(sid, _)| {
-        let client = client_of(list, **sid);
-        client.is_some_and(|client| client == one.server)
-    });
-    if let Some((sid, _)) = by_client {
-        return Some(*sid);
-    }
-    let is_alone = seen
-        .iter()
-        .filter(|other| other.server.host() == one.server.host())
-        .count()
-        == 1;
-    let has_host = |sid: &&Sid| {
-        let mut addresses = list.members[*sid].addresses.iter();
-        addresses.any(|address| address.host == one.server.host())
-    };
-    let hosts: Vec<&Sid> = list.members.keys().filter(has_host).collect();
-    match hosts[..] {
-        [sid] if is_alone => Some(*sid),
-        _ => None,
-    }
-}
-
-/// Returns a member's client address, if the server list contains it.
-pub(crate) fn client_of(list: &QuorumConfig, sid: Sid) -> Option<Server> {
-    let member = list.members.get(&sid)?;
-    let client = member.client.as_ref()?;
-    let host = match client.is_wildcard() {
-        true => &member.addresses.first()?.host,
-        false => &client.host,
-    };
-    Some(Server::new(host, client.port))
-}
-
-/// A member whose client port is known.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Known {
-    /// The member's id in the server list, if known.
-    pub(crate) sid: Option<Sid>,
-    pub(crate) port: u16,
-}
-
-/// Returns the client addresses at which to query the ensemble's members.
-///
-/// Some ports have to be guessed, because the membership list omits TLS-only ports and may omit other client ports. If
-/// a member has no listed port, or `only_tls` is set, the guess is the port of another member (`known`), since
-/// ensembles usually use the same port on every host.
-pub(crate) fn likely_clients(
-    list: &QuorumConfig,
-    sids: impl IntoIterator<Item = Sid>,
-    known: Option<Known>,
-    only_tls: bool,
-) -> Vec<Server> {
-    let host = |sid: Sid| Some(&list.members.get(&sid)?.addresses.first()?.host);
-    let guess = |sid: Sid| {
-        let (host_here, known) = (host(sid)?, known?);
-        // Two servers on the same host cannot share a port, so make no guess if this member runs on the same host as
-        // the member whose port is known.
-        let is_taken = known.sid.and_then(host) == Some(host_here);
-        (!is_taken).then(|| Server::new(host_here, known.port))
-    };
-    let mut servers = Vec::new();
-    for sid in sids {
-        let listed = client_of(list, sid).filter(|_| !only_tls);
-        let server = listed.or_else(|| guess(sid));
-        servers.extend(server.filter(|server| !servers.contains(server)));
-    }
-    servers
-}
-
 /// Returns the leader, or `None` if there is none or several servers claim to be the leader.
 pub(crate) fn leader(seen: &[Seen]) -> Option<(&Seen, &Served)> {
     let mut leaders = leaders(seen);
@@ -122,21 +44,22 @@ fn leaders(seen: &[Seen]) -> impl Iterator<Item = (&Seen, &Served)> {
 
 /// Analyzes the servers' responses. `target` is the zxid that the leader reported when it was first queried; the other
 /// servers are expected to reach it.
-pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
-    judge_into(Verdict::default(), list, seen, target)
+pub(crate) fn judge(survey: &Survey, target: Option<Zxid>) -> Verdict {
+    judge_into(Verdict::default(), survey, target)
 }
 
 /// Analyzes the responses from the servers that the user selected. The ensemble's remaining members are mentioned in a
 /// note, and do not count as a problem.
-pub(crate) fn judge_selection(list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
+pub(crate) fn judge_selection(survey: &Survey, target: Option<Zxid>) -> Verdict {
     let verdict = Verdict {
         has_selection: true,
         ..Verdict::default()
     };
-    judge_into(verdict, list, seen, target)
+    judge_into(verdict, survey, target)
 }
 
-fn judge_into(mut verdict: Verdict, list: &QuorumConfig, seen: &[Seen], target: Option<Zxid>) -> Verdict {
+fn judge_into(mut verdict: Verdict, survey: &Survey, target: Option<Zxid>) -> Verdict {
+    let Survey { list, seen } = survey;
     let is_ensemble = leaders(seen).next().is_some() || seen.iter().any(follows);
     if list.members.is_empty() && verdict.has_selection && is_ensemble {
         verdict.selection_without_list(seen, target);
@@ -238,13 +161,8 @@ impl Verdict {
         if !names.is_empty() {
             return;
         }
-        let sids: BTreeSet<Sid> = (0..seen.len())
-            .filter_map(|index| member_of(list, seen, index))
-            .collect();
-        let nameless = (0..seen.len())
-            .filter(|index| is_nameless(&seen[*index]) && member_of(list, seen, *index).is_none())
-            .map(|index| &seen[index]);
-        let nameless: Vec<&Seen> = nameless.collect();
+        let sids: BTreeSet<Sid> = seen.iter().filter_map(|one| one.sid).collect();
+        let nameless = unrecognized(seen);
         if list.members.is_empty() || sids.len() + nameless.len() < list.members.len() {
             match seen.iter().find(|one| follows(one)) {
                 Some(one) => self.note(format!("{} follows a leader that was not queried", one.server)),
@@ -256,11 +174,9 @@ impl Verdict {
             return;
         }
         let voters = list.participants().count();
-        let there: BTreeSet<Sid> = (0..seen.len())
-            .filter(|index| !matches!(seen[*index].served, Err(Refusal::Silent(_))))
-            .filter_map(|index| member_of(list, seen, index))
-            .filter(|sid| list.is_participant(*sid))
-            .collect();
+        let answering = seen.iter().filter(|one| !matches!(one.served, Err(Refusal::Silent(_))));
+        let there = answering.filter_map(|one| one.sid);
+        let there: BTreeSet<Sid> = there.filter(|sid| list.is_participant(*sid)).collect();
         let count = there.len();
         let may_be_more = nameless
             .iter()
@@ -276,17 +192,13 @@ impl Verdict {
 
     /// Checks that all members are serving clients. Also reports queried servers that are not members.
     fn members(&mut self, list: &QuorumConfig, seen: &[Seen]) {
-        let sids: Vec<Option<Sid>> = (0..seen.len()).map(|index| member_of(list, seen, index)).collect();
-        let unasked = || list.members.keys().filter(|sid| !sids.contains(&Some(**sid)));
+        let at = |sid: Sid| seen.iter().find(|one| one.sid == Some(sid));
+        let unasked = || list.members.keys().filter(|sid| at(**sid).is_none());
         let missing = unasked().count();
         // A member without a listed client port can be queried only if the user supplies its address. If all unqueried
         // members lack a port, do not report them as a problem.
         let has_no_ports = unasked().all(|sid| client_of(list, *sid).is_none());
-        let nameless = seen
-            .iter()
-            .zip(&sids)
-            .filter(|(one, sid)| sid.is_none() && is_nameless(one));
-        let nameless: Vec<&Seen> = nameless.map(|(one, _)| one).collect();
+        let nameless = unrecognized(seen);
         let serving: Vec<String> = nameless
             .iter()
             .filter(|one| one.served.is_ok())
@@ -305,7 +217,7 @@ impl Verdict {
             ));
         }
         for (sid, member) in &list.members {
-            let Some(index) = sids.iter().position(|found| found.as_ref() == Some(sid)) else {
+            let Some(one) = at(*sid) else {
                 if !nameless.is_empty() {
                     continue;
                 }
@@ -323,20 +235,17 @@ impl Verdict {
                 self.unasked(text, has_no_ports);
                 continue;
             };
-            match &seen[index].served {
+            match &one.served {
                 Ok(served) if served.mode == Mode::Standalone => self.problem(format!(
                     "{}, server.{sid}, runs standalone: add the server.N lines of all members to its zoo.cfg and restart it",
-                    seen[index].server
+                    one.server
                 )),
-                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!(
-                    "{}, server.{sid}, {READS_ONLY}",
-                    seen[index].server
-                )),
+                Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{}, server.{sid}, {READS_ONLY}", one.server)),
                 Ok(_) => {}
-                Err(refusal) => self.problem(format!("{}, server.{sid}, {}", seen[index].server, advice(refusal))),
+                Err(refusal) => self.problem(format!("{}, server.{sid}, {}", one.server, advice(refusal))),
             }
         }
-        for (one, _) in seen.iter().zip(&sids).filter(|(_, sid)| sid.is_none()) {
+        for one in seen.iter().filter(|one| one.sid.is_none()) {
             match &one.served {
                 Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
                 Ok(served) if served.mode == Mode::Standalone && is_nameless(one) && missing > 0 => self.standalone(one),
@@ -371,9 +280,9 @@ impl Verdict {
     }
 
     fn synchronization(&mut self, list: &QuorumConfig, seen: &[Seen], leader: &Seen, target: Zxid) {
-        for (index, one) in seen.iter().enumerate() {
+        for one in seen {
             let Ok(served) = &one.served else { continue };
-            let is_other = member_of(list, seen, index).is_none() && !is_nameless(one);
+            let is_other = one.sid.is_none() && !is_nameless(one);
             if follows(one) && !is_other && served.zxid.epoch() > target.epoch() {
                 self.problem(format!(
                     "{} follows a later leader than {}: ask again; if this persists, they belong to different ensembles",
@@ -479,6 +388,11 @@ const fn is_nameless(one: &Seen) -> bool {
     one.configured.is_err()
 }
 
+/// Returns the servers that neither report their ids nor were recognized by their addresses.
+fn unrecognized(seen: &[Seen]) -> Vec<&Seen> {
+    Vec::from_iter(seen.iter().filter(|one| one.sid.is_none() && is_nameless(one)))
+}
+
 /// Returns whether a condition that the server reports contains these words.
 pub(super) fn reports(one: &Seen, words: &str) -> bool {
     let mut conditions = one.served.iter().flat_map(|served| &served.conditions);
@@ -501,11 +415,6 @@ fn completed(list: &QuorumConfig, other: &QuorumConfig) -> QuorumConfig {
         }
     }
     list
-}
-
-/// Returns whether a host is `0.0.0.0` or `::`.
-pub(crate) fn is_wildcard(host: &str) -> bool {
-    host.parse::<IpAddr>().is_ok_and(|host| host.is_unspecified())
 }
 
 fn advice(refusal: &Refusal) -> String {

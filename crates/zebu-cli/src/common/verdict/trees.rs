@@ -1,14 +1,14 @@
 //! Finds servers whose tree differs from that of the others.
 
-use zebu_client::words::{Mode, Zxid};
+use zebu_client::ensemble::Seen;
+use zebu_client::words::{Mode, Product, Zxid};
 use zebu_proto::quorum::QuorumConfig;
 
-use crate::common::ask::Seen;
 use crate::common::verdict::{self, Verdict};
 
 /// Compares each server's tree with the leader's, and reports the differences that the servers have counted themselves.
-pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
-    let mut members = seen.iter().filter(|one| is_member(one));
+pub(super) fn judge(list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
+    let mut members = seen.iter().filter(|one| one.is_up());
     if let Some(base) = verdict::leader(seen).map(|(one, _)| one).or_else(|| members.next()) {
         compare_with(base, list, seen, verdict);
     }
@@ -17,11 +17,11 @@ pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
             // The server has said this itself, with better advice.
             Some(1..) if verdict::reports(one, "the tree differs") => {}
             // Its next comparison was equal, for example after a repair.
-            Some(count @ 1..) if is_member(one) && current_digest(one).is_some() => verdict.notes.push(format!(
+            Some(count @ 1..) if one.is_up() && current_digest(one).is_some() => verdict.notes.push(format!(
                 "{} has counted {count} digest mismatches since its start, and reports no difference now",
                 one.server
             )),
-            Some(count @ 1..) if is_zebu(one) => verdict.problems.push(format!(
+            Some(count @ 1..) if one.runs(Product::Zebu) => verdict.problems.push(format!(
                 "the tree of {} does not have the digests that its transactions predict ({count} mismatches): its log says \
                  since when; compare the data with a backup",
                 one.server
@@ -37,7 +37,7 @@ pub(crate) fn judge(list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
 }
 
 fn compare_with(base: &Seen, list: &QuorumConfig, seen: &[Seen], verdict: &mut Verdict) {
-    let others = || seen.iter().filter(|one| is_member(one) && one.server != base.server);
+    let others = || seen.iter().filter(|one| one.is_up() && one.server != base.server);
     let mut differing = Vec::new();
     for one in others() {
         match by_any_means(base, one) {
@@ -81,15 +81,16 @@ fn remedy(wrong: &Seen, witness: &Seen, list: &QuorumConfig, seen: &[Seen]) -> S
     let testifies = |one: &Seen| {
         let is_equal = |other| compared(one, other).map(|(_, is_equal)| is_equal);
         // A server that has contradicted a leader may have passed its fault on, or got it with a damaged record.
-        let is_witness = is_zebu(one) && is_member(one) && mismatches(one).unwrap_or(0) == 0;
+        let is_witness = one.runs(Product::Zebu) && one.is_up() && mismatches(one).unwrap_or(0) == 0;
         is_witness && is_equal(witness) == Some(true) && is_equal(wrong) != Some(true)
     };
-    let witnesses = (0..seen.len()).filter(|index| testifies(&seen[*index]));
-    let sids = witnesses
-        .filter_map(|index| verdict::member_of(list, seen, index))
-        .collect();
+    let witnesses = seen.iter().filter(|one| testifies(one));
+    let sids = witnesses.filter_map(|one| one.sid).collect();
     let server = &wrong.server;
-    match (!list.members.is_empty() && list.contains_quorum(&sids), is_zebu(wrong)) {
+    match (
+        !list.members.is_empty() && list.contains_quorum(&sids),
+        wrong.runs(Product::Zebu),
+    ) {
         (false, _) => {
             "no quorum of zebu members shows which is right, so replace no data before you have compared it".to_owned()
         }
@@ -105,7 +106,7 @@ fn remedy(wrong: &Seen, witness: &Seen, list: &QuorumConfig, seen: &[Seen]) -> S
 
 /// Returns the harmless cause that different digests of these two servers can have.
 fn doubt(one: &Seen, other: &Seen) -> &'static str {
-    if (is_zebu(one) && is_zebu(other)) || matches!(counted(one, other), Some((_, false))) {
+    if (one.runs(Product::Zebu) && other.runs(Product::Zebu)) || matches!(counted(one, other), Some((_, false))) {
         return "";
     }
     " (unless a path is not ASCII, and a Java server runs without -Dfile.encoding=UTF-8)"
@@ -141,7 +142,7 @@ fn counted(one: &Seen, other: &Seen) -> Option<(Zxid, bool)> {
 }
 
 /// Returns whether any two servers seem to have different numbers of nodes after the same transaction.
-pub(crate) fn node_counts_differ(seen: &[Seen]) -> bool {
+pub(super) fn node_counts_differ(seen: &[Seen]) -> bool {
     let differ = |one, other| matches!(counted(one, other), Some((_, false)));
     seen.iter().any(|one| seen.iter().any(|other| differ(one, other)))
 }
@@ -152,16 +153,4 @@ fn current_digest(one: &Seen) -> Option<(Zxid, i64)> {
 
 fn mismatches(one: &Seen) -> Option<u64> {
     one.monitored.as_ref().ok()?.digest_mismatches
-}
-
-fn is_zebu(one: &Seen) -> bool {
-    one.served
-        .as_ref()
-        .is_ok_and(|served| served.version.starts_with("zebu"))
-}
-
-/// Returns whether the server leads or has a leader.
-fn is_member(one: &Seen) -> bool {
-    let served = one.served.as_ref();
-    served.is_ok_and(|served| matches!(served.mode, Mode::Leader | Mode::Follower | Mode::Observer))
 }

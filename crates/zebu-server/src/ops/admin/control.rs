@@ -17,6 +17,8 @@
 //! {"token": "..."}
 //! ```
 //!
+//! [`zebu_client::control`] has the fields of requests and answers.
+//!
 //! Other servers take the first four bytes for the length of an oversized frame, and close the connection.
 
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
+use zebu_client::control::{Drain, GetActivity, GetConnections, GetSettings, GetState, MoveLeader, Request as _};
 use zebu_config::Config;
 use zebu_http::StatusCode;
 use zebu_node::{Close, Connection as _, auth};
@@ -32,7 +35,7 @@ use zebu_proto::jute::Write as _;
 use zebu_tree::access;
 
 use super::credentials;
-use super::json::Json;
+use super::json::{Json, fields_of};
 use super::maintenance::{self, Arguments, Maintenance, REQUEST_BYTES_MAX, Refusal, invalid};
 use crate::connection::conn::ConnHandle;
 use crate::connection::sasl::ControlLogin;
@@ -138,30 +141,30 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
     let ids = [&conn.ids()[..], &proved.unwrap_or_default(), &by_sasl].concat();
     let peer = conn.peer;
     let work = match command.as_str() {
-        "state" => return describe(shared, move |shared| Ok(state(shared, &ids))).await,
-        "activity" => {
+        GetState::COMMAND => return describe(shared, move |shared| Ok(state(shared, &ids))).await,
+        GetActivity::COMMAND => {
             let request = Value::Object(arguments.0);
             return describe(shared, move |shared| {
                 Ok(traffic::answer_activity(shared, &ids, peer, &request))
             })
             .await;
         }
-        "connections" => {
+        GetConnections::COMMAND => {
             let request = Value::Object(arguments.0);
             return describe(shared, move |shared| {
                 traffic::answer_connections(shared, peer, &request)
             })
             .await;
         }
-        "settings" if may_see_settings(shared, &ids) => return Ok(settings(&shared.config).to_string()),
-        "settings" => {
+        GetSettings::COMMAND if may_see_settings(shared, &ids) => return Ok(settings(&shared.config).to_string()),
+        GetSettings::COMMAND => {
             return Err((
                 StatusCode::FORBIDDEN,
                 "conf is not in 4lw.commands.whitelist".to_owned(),
             ));
         }
-        "drain" => Maintenance::Drain,
-        "move_leader" => Maintenance::MoveLeader,
+        Drain::COMMAND => Maintenance::Drain,
+        MoveLeader::COMMAND => Maintenance::MoveLeader,
         _ => return Err((StatusCode::NOT_FOUND, format!("unknown command {command:?}"))),
     };
     if !may_maintain(shared, &ids) {
@@ -193,12 +196,9 @@ async fn describe<T: ToString>(
 }
 
 fn state(shared: &Shared, ids: &[Id]) -> Json {
-    let mut fields = maintenance::state(shared);
-    if may_see_settings(shared, ids) {
-        let list = shared.ensemble.membership.read().config.to_string();
-        fields.push(("members".to_owned(), list.into()));
-    }
-    Json::Object(fields)
+    let mut state = maintenance::state(shared);
+    state.members = may_see_settings(shared, ids).then(|| shared.ensemble.membership.read().config.to_string());
+    Json::Object(fields_of(&state))
 }
 
 /// Returns the settings that all members should share and that `conf` leaves out, because its lines are those of Java.

@@ -4,10 +4,14 @@
 
 use std::fmt::{self, Display, Formatter, Write};
 
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer as _, Serialize};
+
 use crate::base::java_text::Decimal;
 
 /// A value.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(untagged)]
 pub(crate) enum Json {
     Null,
     Bool(bool),
@@ -16,6 +20,7 @@ pub(crate) enum Json {
     Decimal(f64),
     Text(String),
     List(Vec<Self>),
+    #[serde(skip)]
     Object(Fields),
 }
 
@@ -24,6 +29,27 @@ pub(crate) type Fields = Vec<(String, Json)>;
 
 pub(super) fn fields<const N: usize>(fields: [(&str, Json); N]) -> Fields {
     fields.map(|(name, value)| (name.to_owned(), value)).into()
+}
+
+/// Returns the fields of a struct in the order of their declaration, which `serde_json::Value` would lose.
+pub(super) fn fields_of(flat: &impl Serialize) -> Fields {
+    let text = serde_json::to_string(flat);
+    let read = text.and_then(|text| serde_json::Deserializer::from_str(&text).deserialize_map(InOrder));
+    read.expect("the callers pass structs without inner objects")
+}
+
+struct InOrder;
+
+impl<'de> Visitor<'de> for InOrder {
+    type Value = Fields;
+
+    fn expecting(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        f.write_str("an object")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Fields, A::Error> {
+        std::iter::from_fn(|| map.next_entry().transpose()).collect()
+    }
 }
 
 macro_rules! from_whole {

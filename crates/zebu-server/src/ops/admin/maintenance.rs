@@ -6,14 +6,16 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use serde_json::{Map, Value};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value, json};
 use tokio::sync::oneshot;
+use zebu_client::control::{Drain, Handover, MoveLeader, State};
 use zebu_http::StatusCode;
 use zebu_member::{DrainAnswer, MoveRefusal};
 use zebu_node::Close;
 use zebu_proto::Sid;
 
-use super::json::{Fields, Json, fields};
+use super::json::{Fields, fields_of};
 use crate::connection::conn::Conn;
 use crate::ops::words::connections;
 use crate::state::drain::Schedule;
@@ -47,8 +49,8 @@ pub(super) enum Maintenance {
 impl Maintenance {
     pub(super) async fn begin(self, shared: &Arc<Shared>, arguments: Arguments) -> Result<Fields, Refusal> {
         match self {
-            Self::Drain => drain(shared, arguments).await,
-            Self::MoveLeader => move_leader(shared, arguments).await,
+            Self::Drain => Ok(fields_of(&drain(shared, arguments.read()?).await?)),
+            Self::MoveLeader => Ok(fields_of(&move_leader(shared, arguments.read()?).await?)),
         }
     }
 }
@@ -69,23 +71,31 @@ impl Arguments {
     /// Takes a field, which may be missing or null.
     pub(super) fn take<T>(&mut self, name: &str, read: fn(&Value) -> Option<T>) -> Result<Option<T>, Refusal> {
         let value = self.0.remove(name).filter(|value| !value.is_null());
-        let read = |value| read(&value).ok_or_else(|| invalid(format!("the field {name} has an invalid value")));
+        let read = |value| read(&value).ok_or_else(|| invalid_field(name));
         value.map(read).transpose()
     }
 
-    /// Refuses further fields, so that a misspelt `undo` does not drain the server.
-    fn finish(self) -> Result<(), Refusal> {
-        let unknown = self.0.keys().next();
-        unknown.map_or(Ok(()), |name| Err(invalid(format!("unknown field {name:?}"))))
+    /// Takes all fields, as a request in which each is optional. The refusal names a field that does not fit.
+    fn read<T: DeserializeOwned>(self) -> Result<T, Refusal> {
+        let fits = |name: &str, value: &Value| T::deserialize(json!({ name: value })).is_ok();
+        match self.0.iter().find(|(name, value)| !fits(name, value)) {
+            Some((name, _)) if fits(name, &Value::Null) => Err(invalid_field(name)),
+            Some((name, _)) => Err(invalid(format!("unknown field {name:?}"))),
+            None => T::deserialize(Value::Object(self.0)).map_err(|error| invalid(error.to_string())),
+        }
     }
+}
+
+fn invalid_field(name: &str) -> Refusal {
+    invalid(format!("the field {name} has an invalid value"))
 }
 
 pub(super) const fn invalid(text: String) -> Refusal {
     (StatusCode::BAD_REQUEST, text)
 }
 
-/// Describes this server's place in its ensemble. Unlike `srvr`, this works on a server that serves no clients.
-pub(super) fn state(shared: &Shared) -> Fields {
+/// Describes this server's place in its ensemble.
+pub(super) fn state(shared: &Shared) -> State {
     let (role, own, stats) = (shared.role(), shared.config.server_id, &shared.ensemble.leader_stats);
     let leader = match role {
         ServerRole::Leader => own,
@@ -98,28 +108,27 @@ pub(super) fn state(shared: &Shared) -> Fields {
         _ => shared.ensemble.reachable.lock().clone(),
     };
     peers.extend(leader);
-    let id = |sid: Option<Sid>| sid.map_or(Json::Null, |sid| sid.0.into());
-    let is_draining = shared.clients.drain.is_on();
     // With `holdClientsMs=0`, the operator has asked for these connections to be closed.
     let lost = match shared.config.hold_clients_ms {
         Some(0) => 0,
         _ => shared.ensemble.clients_lost.load(Ordering::Relaxed),
     };
-    fields([
-        ("id", id(own)),
-        ("mode", role.name().into()),
-        ("leader", id(leader)),
-        ("peers", Json::List(peers.into_iter().map(Some).map(id).collect())),
-        ("draining", is_draining.into()),
-        ("clients", clients(shared).len().into()),
-        ("clients_lost", lost.into()),
-    ])
+    State {
+        id: own.map(|sid| sid.0),
+        mode: role.name().to_owned(),
+        leader: leader.map(|sid| sid.0),
+        peers: peers.into_iter().map(|sid| sid.0).collect(),
+        draining: shared.clients.drain.is_on(),
+        clients: clients(shared).len(),
+        clients_lost: Some(lost),
+        checked: None,
+        members: None,
+    }
 }
 
 /// Asks the leader to hand over, to the server `to` if the request names one.
-async fn move_leader(shared: &Shared, mut arguments: Arguments) -> Result<Fields, Refusal> {
-    let to = arguments.take("to", Value::as_i64)?.map(Sid);
-    arguments.finish()?;
+async fn move_leader(shared: &Shared, request: MoveLeader) -> Result<Handover, Refusal> {
+    let to = request.to.map(Sid);
     if let Some(sid) = to.filter(|sid| !shared.ensemble.membership.read().config.members.contains_key(sid)) {
         return Err(invalid(format!("server {sid} is not a member")));
     }
@@ -133,7 +142,7 @@ async fn move_leader(shared: &Shared, mut arguments: Arguments) -> Result<Fields
     match receiver.await.unwrap_or(Err(MoveRefusal::NotLeader)) {
         Ok(successor) => {
             tracing::info!(target: LOG_TARGET, %successor, "an operator moves the leadership");
-            Ok(fields([("successor", successor.0.into())]))
+            Ok(Handover { successor: successor.0 })
         }
         Err(refusal @ (MoveRefusal::NotEligible(_) | MoveRefusal::CannotBeNamed(_))) => {
             Err(invalid(refusal.to_string()))
@@ -146,12 +155,10 @@ async fn move_leader(shared: &Shared, mut arguments: Arguments) -> Result<Fields
 ///
 /// The leader is asked first, unless `force` is set. If the leader cannot tell, the drain begins and is reported as
 /// not `checked`; with `must_check` it is refused.
-async fn drain(shared: &Arc<Shared>, mut arguments: Arguments) -> Result<Fields, Refusal> {
-    let mut flag = |name| arguments.take(name, Value::as_bool).map(Option::unwrap_or_default);
-    let (is_undo, is_forced, must_check) = (flag("undo")?, flag("force")?, flag("must_check")?);
-    let over_ms = arguments.take("over_ms", Value::as_u64)?.unwrap_or(DRAIN_MS);
-    arguments.finish()?;
-    if is_undo {
+async fn drain(shared: &Arc<Shared>, request: Drain) -> Result<State, Refusal> {
+    let (is_forced, must_check) = (request.force == Some(true), request.must_check == Some(true));
+    let over_ms = request.over_ms.unwrap_or(DRAIN_MS);
+    if request.undo == Some(true) {
         shared.clients.drain.undo();
         shared.queue.wake();
         tracing::info!(target: LOG_TARGET, "an operator has ended the drain; the server accepts clients");
@@ -175,8 +182,11 @@ async fn drain(shared: &Arc<Shared>, mut arguments: Arguments) -> Result<Fields,
         Ok(is_checked)
     });
     let stopping = (StatusCode::INTERNAL_SERVER_ERROR, "the server is stopping".to_owned());
-    let is_checked = begun.await.unwrap_or(Err(stopping))?;
-    Ok([state(shared), fields([("checked", is_checked.into())])].concat())
+    let checked = Some(begun.await.unwrap_or(Err(stopping))?);
+    Ok(State {
+        checked,
+        ..state(shared)
+    })
 }
 
 /// Begins a drain if the leader agrees. Returns whether the leader has checked it, and the schedule in force.

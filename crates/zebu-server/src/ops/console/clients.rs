@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
+use zebu_client::control::Connection;
 use zebu_http::Request;
 use zebu_node::WatchCursor;
 
@@ -36,7 +37,7 @@ pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &R
             let conns = shared.clients.conns.lock();
             (conns.len(), conns.values().take(count).cloned().collect())
         };
-        let clients: Vec<Value> = oldest.iter().map(|conn| describe(shared, conn)).collect();
+        let clients: Vec<_> = oldest.iter().map(|conn| describe(shared, conn)).collect();
         let sessions =
             shared.clients.sessions.load(Ordering::Relaxed) + shared.clients.local_sessions.load(Ordering::Relaxed);
         Ok(json!({ "connections": connections, "sessions": sessions, "clients": clients }))
@@ -48,20 +49,20 @@ pub(super) fn address(peer: SocketAddr) -> String {
     SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()
 }
 
-pub(super) fn describe(shared: &Shared, conn: &Conn) -> Value {
+pub(super) fn describe(shared: &Shared, conn: &Conn) -> Connection {
     let stats = conn.outbox.peek().stats;
     let session = conn.session_handle();
     let ephemerals = session.map_or(0, |session| shared.replica.read().tree().ephemerals_of(session.id()));
-    json!({
-        "address": address(conn.peer),
-        "session": session.map(|session| session.id().to_string()),
-        "connectedMs": shared.clock.mono().since(conn.opened),
-        "requests": stats.received,
-        "latencyMs": stats.latency.average(),
-        "outstanding": conn.in_flight.load(Ordering::Relaxed),
-        "ephemerals": ephemerals,
-        "timeoutMs": session.map(|session| session.timeout_ms()),
-    })
+    Connection {
+        address: address(conn.peer),
+        session: session.map(|session| session.id().to_string()),
+        requests: stats.received,
+        connected_ms: Some(shared.clock.mono().since(conn.opened)),
+        timeout_ms: session.map(|session| session.timeout_ms()),
+        latency_ms: Some(stats.latency.average()),
+        outstanding: Some(conn.in_flight.load(Ordering::Relaxed)),
+        ephemerals: Some(ephemerals),
+    }
 }
 
 /// A path and the numbers of clients that watch its data and its children.

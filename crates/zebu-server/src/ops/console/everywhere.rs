@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
+use zebu_client::control::{GetActivity, GetConnections};
 use zebu_http::Request;
 
 use super::caller::Caller;
@@ -11,7 +12,7 @@ use crate::state::shared::Shared;
 
 /// Handles the `activity` request: the busiest paths and clients. A visitor who may not see nodes gets only clients.
 pub(super) async fn activity(shared: &Arc<Shared>, console: &Console, caller: Result<Caller, Refusal>) -> Answer {
-    let mut others = members::ask_others(shared, console, json!({ "command": "activity" })).await;
+    let mut others = members::ask_others(shared, console, &GetActivity { is_forwarded: true }).await;
     if caller.is_err() {
         others.iter_mut().for_each(|other| other["paths"] = json!([]));
     }
@@ -20,7 +21,7 @@ pub(super) async fn activity(shared: &Arc<Shared>, console: &Console, caller: Re
             .as_ref()
             .map(|caller| &caller.ids[..])
             .map_err(|refusal| refusal.text.to_string());
-        Ok(traffic::activity(shared, reader, true))
+        Ok(json!(traffic::activity(shared, reader, true)))
     });
     Ok(document(shared, own.await?, others))
 }
@@ -29,10 +30,13 @@ pub(super) async fn activity(shared: &Arc<Shared>, console: &Console, caller: Re
 pub(super) async fn session(shared: &Arc<Shared>, console: &Console, request: &Request) -> Answer {
     let id = request.parameter("id").and_then(traffic::session_id);
     let id = id.ok_or_else(|| Refusal::bad_parameter("This is not the id of a session."))?;
-    let question = json!({ "command": "connections", "sessions": [id.to_string()] });
-    let others = members::ask_others(shared, console, question).await;
+    let question = GetConnections {
+        sessions: vec![id.to_string()],
+        is_forwarded: true,
+    };
+    let others = members::ask_others(shared, console, &question).await;
     let own = aside(shared, console, move |shared| {
-        Ok(traffic::connections_of(shared, &[id].into()))
+        Ok(json!(traffic::connections_of(shared, &[id].into())))
     });
     Ok(document(shared, own.await?, others))
 }

@@ -15,13 +15,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use zebu_client::words::{self, Mode, Refusal, product};
-use zebu_proto::quorum::{HostPort, Member};
+use zebu_client::control::Request;
+use zebu_client::ensemble::{Known, client_of, likely_client};
+use zebu_client::words::{self, Mode, Product, Refusal, Served, product};
+use zebu_proto::quorum::{HostPort, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
 
 use super::Console;
 use crate::base::java_text;
-use crate::ops::metrics::conditions::Severity;
 use crate::state::shared::Shared;
 
 /// Minimum time between queries to the same member, in milliseconds.
@@ -46,38 +47,31 @@ pub(super) struct Members(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    known: BTreeMap<Sid, Known>,
+    known: BTreeMap<Sid, Answer>,
     /// When the members were last queried.
     asked: Option<Millis>,
     is_asking: bool,
 }
 
-/// A member's state, or the reason it is unknown. The reason is empty if the member has not been queried yet.
-type Known = Result<Seen, String>;
-
-/// A member's state, as reported by that member.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Seen {
-    role: &'static str,
-    zxid: Option<String>,
-    connections: Option<u64>,
-    version: Option<String>,
-    /// The most serious condition that the member reports, without its remedy. Empty if there is none.
-    condition: String,
-}
+/// A member's answer, which is `None` if it does not serve, or the reason why there is none. The reason is empty if the
+/// member has not been queried yet.
+type Answer = Result<Option<Served>, String>;
 
 impl Members {
     fn is_java(&self, sid: Sid) -> bool {
-        matches!(self.0.lock().known.get(&sid), Some(Ok(Seen { version: Some(version), .. })) if version.starts_with("Java"))
+        matches!(self.0.lock().known.get(&sid), Some(Ok(Some(served))) if served.product == Product::Java)
     }
 
     /// Returns the member that claims to be the leader.
     pub(super) fn leader(&self) -> Option<Sid> {
         let state = self.0.lock();
         let mut known = state.known.iter();
-        let leads = |known: &Known| known.as_ref().is_ok_and(|seen| seen.role == "leader");
         known.find(|(_, known)| leads(known)).map(|(sid, _)| *sid)
     }
+}
+
+fn leads(known: &Answer) -> bool {
+    matches!(known, Ok(Some(served)) if served.mode == Mode::Leader)
 }
 
 /// Returns the ensemble members to show in the console. Queries the other members again if their cached status is
@@ -94,7 +88,7 @@ pub(super) fn members(shared: &Arc<Shared>, console: &Arc<Console>, leader: Opti
             "role": shared.role().name(),
             "zxid": zxid.to_string(),
             "connections": shared.clients.conns.lock().len(),
-            "version": product(&java_text::version()),
+            "version": product(&java_text::version()).1,
         })
     };
     if places.is_empty() {
@@ -139,37 +133,37 @@ fn own_port(shared: &Shared) -> Option<u16> {
 
 /// Returns the members with their client addresses, as far as those are known.
 fn places(shared: &Shared) -> BTreeMap<Sid, Option<HostPort>> {
-    let config = shared.ensemble.membership.read().config.clone();
-    let (own, own_port) = (shared.config.server_id, own_port(shared));
-    let host = |member: &Member| member.addresses.first().map(|address| address.host.clone());
-    // Members on one host have different ports. A guess would show the state of one of them for all.
-    let guess = |sid: Sid, member: &Member| {
-        let on_host = config
-            .members
-            .values()
-            .filter(|other| host(other) == host(member))
-            .count();
-        own_port.filter(|_| Some(sid) == own || on_host == 1)
+    let list = shared.ensemble.membership.read().config.clone();
+    let sid = shared.config.server_id;
+    places_in(&list, own_port(shared).map(|port| Known { sid, port }))
+}
+
+fn places_in(list: &QuorumConfig, own: Option<Known>) -> BTreeMap<Sid, Option<HostPort>> {
+    let likely = |sid: &Sid| likely_client(list, *sid, own, false);
+    let place = |sid: &Sid| {
+        let server = likely(sid)?;
+        // The answer to `srvr` has no id, so a guess that fits several members would show the state of one for all.
+        let is_shared = || {
+            list.members
+                .keys()
+                .any(|other| other != sid && likely(other).as_ref() == Some(&server))
+        };
+        (client_of(list, *sid).is_some() || !is_shared()).then(|| HostPort::new(server.host(), server.port()))
     };
-    config
-        .members
-        .iter()
-        .map(|(sid, member)| (*sid, client_place(member, guess(*sid, member))))
-        .collect()
+    list.members.keys().map(|sid| (*sid, place(sid))).collect()
 }
 
 /// Sends a request of `zebu top` or `zebu who` to the other members, as a stranger without a login. Returns one object
 /// for each, with its `id`, and with its answer or an `error`.
-pub(super) async fn ask_others(shared: &Arc<Shared>, console: &Console, mut request: Value) -> Vec<Value> {
+pub(super) async fn ask_others(shared: &Arc<Shared>, console: &Console, request: &impl Request) -> Vec<Value> {
     const UNABLE: &str = "it does not answer this request; it runs Java ZooKeeper or an older zebu, or requires TLS";
     let _turn = console.questions.acquire().await;
-    request["isForwarded"] = true.into();
     let mut asking = JoinSet::new();
     let others = places(shared)
         .into_iter()
         .filter(|(sid, _)| Some(*sid) != shared.config.server_id);
     for (sid, place) in others.take(ASKED_MAX) {
-        let (shared, line, is_java) = (shared.clone(), format!("zebu{request}\n"), console.members.is_java(sid));
+        let (shared, line, is_java) = (shared.clone(), request.line(), console.members.is_java(sid));
         asking.spawn(async move {
             let text = match place {
                 None => Err(NO_PORT.to_owned()),
@@ -188,41 +182,37 @@ pub(super) async fn ask_others(shared: &Arc<Shared>, console: &Console, mut requ
 
 /// Describes another ensemble member for the console, based on the state that the member last reported. That state may
 /// be stale, so the `leader` argument decides which member is shown as the leader.
-fn describe_other(sid: Sid, address: Option<&str>, known: Known, leader: Option<Sid>) -> Value {
+fn describe_other(sid: Sid, address: Option<&str>, known: Answer, leader: Option<Sid>) -> Value {
     let is_leader = leader == Some(sid);
-    let (seen, note) = match known {
-        Ok(seen) if seen.role == "leader" && leader.is_some() && !is_leader => (None, String::new()),
-        Ok(seen) => (Some(seen.clone()), seen.condition),
-        Err(note) => (None, note),
-    };
-    let role = match &seen {
-        _ if is_leader => Some("leader"),
-        Some(seen) => Some(seen.role),
-        None if note.is_empty() => None,
-        None => Some("unknown"),
+    let is_replaced = leads(&known) && leader.is_some() && !is_leader;
+    let (role, note, served) = match known {
+        _ if is_replaced => (None, String::new(), None),
+        Ok(Some(served)) => (Some(served.mode.name()), worst_condition(&served), Some(served)),
+        Ok(None) => (Some("looking"), String::new(), None),
+        Err(note) => ((!note.is_empty()).then_some("unknown"), note, None),
     };
     json!({
         "id": sid.0,
         "address": address,
         "isSelf": false,
-        "isServing": seen.as_ref().is_some_and(|seen| seen.zxid.is_some()),
-        "role": role,
+        "isServing": served.is_some(),
+        "role": if is_leader { Some("leader") } else { role },
         "note": note,
-        "zxid": seen.as_ref().and_then(|seen| seen.zxid.clone()),
-        "connections": seen.as_ref().and_then(|seen| seen.connections),
-        "version": seen.and_then(|seen| seen.version),
+        "zxid": served.as_ref().map(|served| served.zxid.to_string()),
+        // Do not count the connection that was opened for this query.
+        "connections": served.as_ref().and_then(|served| served.connections.checked_sub(1)),
+        "version": served.map(|served| served.version),
     })
 }
 
-/// Returns a member's client address. If the ensemble configuration does not specify one, assumes that the member uses
-/// the same port number as this server.
-fn client_place(member: &Member, own_port: Option<u16>) -> Option<HostPort> {
-    let host = &member.addresses.first()?.host;
-    match &member.client {
-        Some(client) if client.is_wildcard() => Some(HostPort::new(host, client.port)),
-        Some(client) => Some(client.clone()),
-        None => Some(HostPort::new(host, own_port?)),
-    }
+/// Returns the most serious condition that a member reports, without its remedy. Empty if there is none.
+fn worst_condition(served: &Served) -> String {
+    let worst = served.conditions.iter().min_by_key(|condition| condition.level);
+    let letters = worst.into_iter().flat_map(|condition| condition.text.chars());
+    letters
+        .take_while(|letter| *letter != ';')
+        .take(CONDITION_CHARS)
+        .collect()
 }
 
 /// Queries the other members in the background, unless the last queries were sent less than [`INTERVAL_MS`] ago.
@@ -294,38 +284,13 @@ async fn send(addresses: &[std::net::SocketAddr], question: &str) -> io::Result<
     Ok(String::from_utf8_lossy(&answer).into_owned())
 }
 
-fn parse(answer: &str) -> Known {
-    match words::accepted(answer) {
-        Ok(_) => {}
-        Err(Refusal::NotServing) => {
-            return Ok(Seen {
-                role: "looking",
-                zxid: None,
-                connections: None,
-                version: None,
-                condition: String::new(),
-            });
-        }
-        Err(_) => return Err("it does not answer srvr (4lw.commands.whitelist)".to_owned()),
-    }
-    // Unlike `words::srvr`, show a member even if some of its lines are missing.
-    let value = |key| words::field(answer, key);
-    let role = value("Mode").and_then(Mode::by_name).map(Mode::name);
-    let severities = [Severity::NotReady, Severity::Problem, Severity::Warning];
-    let condition = severities
-        .into_iter()
-        .find_map(|severity| value(severity.name())?.split(';').next());
-    match role {
-        Some(role) => Ok(Seen {
-            role,
-            zxid: value("Zxid").map(clean),
-            // Do not count the connection that was opened for this query.
-            connections: value("Connections").and_then(|count| count.parse::<u64>().ok()?.checked_sub(1)),
-            version: value("Zookeeper version").map(product),
-            condition: condition.unwrap_or_default().chars().take(CONDITION_CHARS).collect(),
-        }),
-        None if answer.is_empty() => Err("no answer: its port may require TLS".to_owned()),
-        None => Err("not a ZooKeeper server".to_owned()),
+fn parse(answer: &str) -> Answer {
+    match words::srvr(answer) {
+        Ok(served) => Ok(Some(served)),
+        Err(Refusal::NotServing) => Ok(None),
+        Err(Refusal::NotAllowed) => Err("it does not answer srvr (4lw.commands.whitelist)".to_owned()),
+        Err(_) if answer.is_empty() => Err("no answer: its port may require TLS".to_owned()),
+        Err(_) => Err("not a ZooKeeper server".to_owned()),
     }
 }
 
@@ -341,26 +306,22 @@ fn clean(text: &str) -> String {
 mod tests {
     use super::*;
 
+    const SRVR: &str = "Zookeeper version: 3.9.5-zebu-0.1.0, built on 2026-01-01 00:00 UTC\nConnections: 4\n\
+                        Outstanding: 0\nZxid: 0x1a\nMode: leader\n";
+
     #[test]
     fn answers_of_zebu_and_java_are_understood() {
-        let answer = "Zookeeper version: 3.9.5-zebu-0.1.0, built on 2026-01-01 00:00 UTC\nConnections: 4\nZxid: 0x1a\nMode: leader\n";
-        let seen = Seen {
-            role: "leader",
-            zxid: Some("0x1a".to_owned()),
-            connections: Some(3),
-            version: Some("zebu 0.1.0".to_owned()),
-            condition: String::new(),
-        };
-        assert_eq!(parse(answer), Ok(seen.clone()));
-        let java = Seen {
-            version: Some("Java 3.9.5".to_owned()),
-            ..seen
-        };
-        assert_eq!(parse(&answer.replace("zebu-0.1.0", "94a3cf6")), Ok(java));
-        let unwell = parse(&format!("{answer}Problem: the disk is full; make room\n"));
-        assert_eq!(describe_other(Sid(1), None, unwell, None)["note"], "the disk is full");
-        let idle = parse("This ZooKeeper instance is not currently serving requests\n").unwrap();
-        assert_eq!((idle.role, idle.zxid), ("looking", None));
+        let shown = |answer: &str| describe_other(Sid(1), None, parse(answer), None);
+        let expected = json!({
+            "id": 1, "address": null, "isSelf": false, "isServing": true, "role": "leader", "note": "",
+            "zxid": "0x1a", "connections": 3, "version": "zebu 0.1.0",
+        });
+        assert_eq!(shown(SRVR), expected);
+        assert_eq!(shown(&SRVR.replace("zebu-0.1.0", "94a3cf6"))["version"], "Java 3.9.5");
+        let unwell = shown(&format!("{SRVR}Warning: slow\nProblem: the disk is full; make room\n"));
+        assert_eq!(unwell["note"], "the disk is full");
+        let idle = shown("This ZooKeeper instance is not currently serving requests\n");
+        assert_eq!([&idle["role"], &idle["zxid"]], [&json!("looking"), &Value::Null]);
         for nonsense in [
             "",
             "HTTP/1.1 400 Bad Request\r\n",
@@ -368,6 +329,15 @@ mod tests {
         ] {
             assert!(parse(nonsense).is_err(), "{nonsense}");
         }
+    }
+
+    #[test]
+    fn guessed_port_is_used_only_if_it_fits_one_member() {
+        let list = "server.1=a:1:2\nserver.2=a:3:4\nserver.3=b:1:2\nserver.4=c:1:2\nserver.5=c:3:4\nserver.6=c:5:6;7";
+        let (sid, port) = (Some(Sid(1)), 9);
+        let places = places_in(&QuorumConfig::parse(list).unwrap(), Some(Known { sid, port }));
+        let expected = ["a:9", "", "b:9", "", "", "c:7"].map(HostPort::parse);
+        assert_eq!(Vec::from_iter(places.into_values()), expected);
     }
 
     #[test]
@@ -388,14 +358,7 @@ mod tests {
 
     #[test]
     fn leader_that_was_replaced_is_not_shown_as_a_second_leader() {
-        let seen = || Seen {
-            role: "leader",
-            zxid: Some("0x1".to_owned()),
-            connections: None,
-            version: None,
-            condition: String::new(),
-        };
-        let role = |leader: Option<i64>| describe_other(Sid(1), None, Ok(seen()), leader.map(Sid))["role"].clone();
+        let role = |leader: Option<i64>| describe_other(Sid(1), None, parse(SRVR), leader.map(Sid))["role"].clone();
         assert_eq!(role(Some(1)), "leader");
         assert_eq!(role(None), "leader");
         assert_eq!(role(Some(2)), Value::Null, "the member is asked again");

@@ -7,7 +7,9 @@ use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 
+use serde::Deserialize as _;
 use serde_json::{Value, json};
+use zebu_client::control::{Activity, ClientLoad, Connections, GetActivity, GetConnections, PathLoad, Rates};
 use zebu_proto::{Id, Perms, SessionId, path};
 use zebu_tree::Tree;
 
@@ -25,40 +27,33 @@ const CLIENTS_HIDDEN: &str = "Other machines see clients only if 4lw.commands.wh
 
 /// Answers the request `activity` on the client port.
 pub(crate) fn answer_activity(shared: &Shared, ids: &[Id], peer: SocketAddr, request: &Value) -> Value {
-    let is_here = is_here(peer, request);
-    let ids = if is_forwarded(request) { &[] } else { ids };
+    let GetActivity { is_forwarded } = GetActivity::deserialize(request).unwrap_or_default();
+    let is_here = is_here(peer, is_forwarded);
+    let ids = if is_forwarded { &[] } else { ids };
     let admitted = gate::admit_to_statistics(&shared.config, is_here, ids);
     let reader = admitted.map(|()| ids).map_err(|closed| closed.to_string());
     let mut report = activity(shared, reader, shows_clients(shared, is_here));
     // Whoever knows the id of a session can take it over, and `stat` does not show it.
     if !is_here && !shared.config.four_letter_words.allows("cons") {
-        for client in report["clients"].as_array_mut().into_iter().flatten() {
-            client["session"] = Value::Null;
-        }
+        report.clients.iter_mut().for_each(|client| client.session = None);
     }
-    report
+    json!(report)
 }
 
-/// Answers the request `connections` on the client port. Its field `sessions` lists ids such as `0x1f`.
+/// Answers the request `connections` on the client port.
 pub(crate) fn answer_connections(shared: &Shared, peer: SocketAddr, request: &Value) -> Result<Value, String> {
-    if !shows_clients(shared, is_here(peer, request)) {
+    let request = GetConnections::deserialize(request).ok();
+    let is_forwarded = request.as_ref().is_some_and(|request| request.is_forwarded);
+    if !shows_clients(shared, is_here(peer, is_forwarded)) {
         return Err(CLIENTS_HIDDEN.to_owned());
     }
-    let sessions = request["sessions"].as_array();
-    let sessions = sessions.and_then(|list| list.iter().map(|id| session_id(id.as_str()?)).collect());
-    Ok(connections_of(
-        shared,
-        &sessions.ok_or("sessions must be a list of ids such as 0x1f")?,
-    ))
+    let sessions = request.and_then(|request| request.sessions.iter().map(|id| session_id(id)).collect());
+    let sessions = sessions.ok_or("sessions must be a list of ids such as 0x1f")?;
+    Ok(json!(connections_of(shared, &sessions)))
 }
 
-/// Returns whether another member asks for a visitor of its console. The visitor gets nothing from that member's address.
-fn is_forwarded(request: &Value) -> bool {
-    request["isForwarded"] == true
-}
-
-fn is_here(peer: SocketAddr, request: &Value) -> bool {
-    peer.ip().to_canonical().is_loopback() && !is_forwarded(request)
+fn is_here(peer: SocketAddr, is_forwarded: bool) -> bool {
+    peer.ip().to_canonical().is_loopback() && !is_forwarded
 }
 
 fn shows_clients(shared: &Shared, is_here: bool) -> bool {
@@ -73,7 +68,7 @@ pub(super) fn session_id(text: &str) -> Option<SessionId> {
 }
 
 /// Describes this server's connections that belong to one of `sessions`.
-pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> Value {
+pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> Connections {
     let mut found = Vec::new();
     connections::for_each(shared, |conn| {
         if conn.closing().is_none()
@@ -84,19 +79,18 @@ pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> 
             found.push(clients::describe(shared, conn));
         }
     });
-    json!({ "clients": found })
+    Connections { clients: found }
 }
 
 /// Reports requests per second. `reader` has the identities for ACLs, or the reason why no paths are shown.
-pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_clients: bool) -> Value {
+pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_clients: bool) -> Activity {
     let recent = shared.stats.busiest.recent(shared.clock.mono());
     #[allow(clippy::cast_precision_loss, reason = "rates for people")]
-    let with_rates = |mut row: Value, load: Load| {
-        let rate = |count: u64| (count as f64 * 1e5 / recent.window_ms as f64).round() / 100.0;
-        row["requests"] = rate(load.total()).into();
-        row["reads"] = rate(load.reads).into();
-        row["writes"] = rate(load.writes).into();
-        row
+    let rate = |count: u64| Some((count as f64 * 1e5 / recent.window_ms as f64).round() / 100.0);
+    let rates = |load: Load| Rates {
+        requests: rate(load.total()),
+        reads: rate(load.reads),
+        writes: rate(load.writes),
     };
     let mut notes = Vec::from_iter((!shows_clients).then(|| CLIENTS_HIDDEN.to_owned()));
     let paths = reader
@@ -105,19 +99,22 @@ pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_cli
             notes.push(why);
             Vec::new()
         });
-    let paths = paths
-        .into_iter()
-        .take(ROWS_MAX)
-        .map(|(path, load)| with_rates(json!({ "path": path }), load));
-    let senders = ranked(recent.senders.clone()).into_iter().filter(|_| shows_clients);
-    let clients = senders.take(ROWS_MAX).map(|((session, peer), load)| {
-        with_rates(
-            json!({ "address": clients::address(peer), "session": session.to_string() }),
-            load,
-        )
+    let paths = paths.into_iter().map(|(path, load)| PathLoad {
+        path,
+        rates: rates(load),
     });
-    let report = json!({ "paths": Vec::from_iter(paths), "clients": Vec::from_iter(clients), "notes": notes });
-    with_rates(report, recent.total)
+    let senders = ranked(recent.senders.clone()).into_iter().filter(|_| shows_clients);
+    let clients = senders.map(|((session, peer), load)| ClientLoad {
+        address: clients::address(peer),
+        session: Some(session.to_string()),
+        rates: rates(load),
+    });
+    Activity {
+        paths: paths.take(ROWS_MAX).collect(),
+        clients: clients.take(ROWS_MAX).collect(),
+        notes,
+        rates: rates(recent.total),
+    }
 }
 
 /// Returns the rows for a reader with these identities, busiest first. No request is in two rows.

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use zebu_client::ensemble::{Seen, Survey};
 use zebu_client::words::{Mode, Refusal};
-use zebu_client::{Client, ClientConfig, ClientError, Connector};
+use zebu_client::{Client, ClientError, Connector};
 use zebu_proto::quorum::{HostPort, Member, QuorumConfig, Role};
 use zebu_proto::{ErrorCode, Sid};
 use zebu_tree::CONFIG;
 
 use crate::commands::ensemble::leader;
 use crate::commands::ensemble::operator::{Halt, LOGIN_HINT, Operator};
-use crate::commands::ensemble::survey::{Found, Survey};
+use crate::commands::ensemble::survey;
 use crate::common::exit_codes::Failure;
 
 const SESSION_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +71,7 @@ impl Step<'_> {
             Change::Add(member) => Some((self.sid, member)),
             Change::Remove | Change::Become(_) => None,
         };
-        let survey = Survey::of_ensemble(self.operator, joiner)?;
+        let survey = survey::of_ensemble(self.operator, joiner)?;
         let client = self.connect(&survey)?;
         let result = self.request(&client, survey, before);
         client.close();
@@ -79,20 +80,15 @@ impl Step<'_> {
 
     /// Starts a session with a member, if possible one that the change leaves alone.
     fn connect(&self, survey: &Survey) -> Result<Client, Halt> {
-        let accepts = |one: &&Found| one.is_up() && !one.is_draining() && one.seen.served.is_ok();
-        let is_member = |one: &&Found| one.sid.is_none_or(|sid| survey.list.members.contains_key(&sid));
-        let usable = survey.found.iter().filter(accepts).filter(is_member);
+        let accepts = |one: &&Seen| one.is_up() && !one.is_draining() && one.served.is_ok();
+        let is_member = |one: &&Seen| one.sid.is_none_or(|sid| survey.list.members.contains_key(&sid));
+        let usable = survey.seen.iter().filter(accepts).filter(is_member);
         let best = usable.min_by_key(|one| (one.sid == Some(self.sid), one.mode() != Some(Mode::Leader)));
         let best = best.ok_or_else(|| {
             Halt::Down("no member serves clients, and a change needs a quorum; see zebu status".to_owned())
         })?;
-        let config = ClientConfig {
-            servers: vec![best.seen.server.clone()],
-            timeout: SESSION_TIMEOUT,
-            read_only: false,
-            frame_bytes_max: 1 << 20,
-            protection: self.operator.ask.protection.clone(),
-        };
+        let servers = vec![best.server.clone()];
+        let config = self.operator.ask.session(servers, SESSION_TIMEOUT, 1 << 20);
         let digest = self.operator.auth.clone();
         Connector { config, digest }
             .connect(|_| {})
@@ -192,25 +188,25 @@ impl Step<'_> {
             return Ok(());
         }
         if next.is_participant(sid) && !survey.is_up(sid) {
-            return Err(match survey.member(sid).map(|one| &one.seen.served) {
+            return Err(match survey.member(sid).map(|one| &one.served) {
                 Some(Err(Refusal::NotServing)) => Halt::NotYet(format!("server {sid} has not copied the data yet")),
                 _ => Halt::Down(format!(
                     "server {sid} does not follow this ensemble, so its vote would be missing from the quorum; start it first, or use --wait"
                 )),
             });
         }
-        survey.check_quorum(next, None)
+        survey::check_quorum(survey, next, None)
     }
 
     fn check_effect(&self, before: &Survey) -> Result<(), Halt> {
-        let now = Survey::of_ensemble(self.operator, None)?;
+        let now = survey::of_ensemble(self.operator, None)?;
         let role = self.change.role();
-        let has_role = |one: &Found| (one.mode() == Some(Mode::Observer)) == (role == Some(Role::Observer));
+        let has_role = |one: &Seen| (one.mode() == Some(Mode::Observer)) == (role == Some(Role::Observer));
         let running = now.member(self.sid).filter(|one| role.is_some() && one.is_up());
         let is_listed = now.list.members.get(&self.sid).map(|member| member.role) == role;
-        let is_led = now.leader().is_some() || before.leader().is_none() || now.found.len() < now.list.members.len();
+        let is_led = now.leader().is_some() || before.leader().is_none() || now.seen.len() < now.list.members.len();
         match is_listed && is_led && running.is_none_or(has_role) {
-            true => now.check_back(before),
+            true => survey::check_back(&now, before),
             false => Err(Halt::NotYet(
                 "the change is made, but not all servers work with it".to_owned(),
             )),

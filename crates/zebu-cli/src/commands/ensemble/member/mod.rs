@@ -4,6 +4,7 @@ mod change;
 
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
+use zebu_client::ensemble::{Seen, Survey, client_of};
 use zebu_client::words::Refusal;
 use zebu_proto::Sid;
 use zebu_proto::quorum::{Member, Role};
@@ -11,10 +12,9 @@ use zebu_proto::quorum::{Member, Role};
 use self::change::Change;
 use super::CODES;
 use super::operator::{Done, Operator, Options};
-use super::survey::{Found, Survey};
+use super::survey;
 use crate::common::exit_codes::{self, Failure};
 use crate::common::text::table;
-use crate::common::verdict;
 
 /// List, add and remove the servers of a running ensemble of zebu or Java servers.
 ///
@@ -86,7 +86,7 @@ impl Members {
     pub(super) fn run(&self, operator: &Operator) -> Result<Done, Failure> {
         let each = |of: &Ids, change: Change| of.ids.iter().map(|sid| (*sid, change.clone())).collect();
         let (changes, force): (Vec<_>, _) = match &self.action {
-            Action::List => return operator.until(|| Ok(list(&Survey::of_ensemble(operator, None)?))),
+            Action::List => return operator.until(|| Ok(list(&survey::of_ensemble(operator, None)?))),
             Action::Add { lines, observer, force } => {
                 let joiners = parse_lines(lines, observer.then_some(Role::Observer));
                 (joiners.map_err(Failure::of_arguments)?, force)
@@ -116,7 +116,7 @@ impl Members {
             };
             changed |= is_made;
         }
-        let mut done = operator.until(|| Ok(list(&Survey::of_ensemble(operator, None)?)))?;
+        let mut done = operator.until(|| Ok(list(&survey::of_ensemble(operator, None)?)))?;
         done.text.insert_str(0, &told);
         done.json["changed"] = changed.into();
         Ok(done)
@@ -151,17 +151,17 @@ fn list(survey: &Survey) -> Done {
     let mut members: Vec<Value> = Vec::new();
     for (&sid, member) in &survey.list.members {
         let found = survey.member(sid);
-        let state = match found.map(|one| (one.mode(), &one.seen.served)) {
+        let state = match found.map(|one| (one.mode(), &one.served)) {
             Some((Some(mode), _)) => mode.name(),
             Some((None, Ok(_) | Err(Refusal::NotServing))) => "not serving",
             Some((None, Err(_))) => "down",
             None => "unknown",
         };
-        let is_draining = found.is_some_and(Found::is_draining);
-        let client = verdict::client_of(&survey.list, sid).or_else(|| Some(found?.seen.server.clone()));
+        let is_draining = found.is_some_and(Seen::is_draining);
+        let client = client_of(&survey.list, sid).or_else(|| Some(found?.server.clone()));
         let client = client.map(|server| server.to_string());
         let addresses: Vec<_> = member.addresses.iter().map(ToString::to_string).collect();
-        let version = found.and_then(|one| Some(one.seen.served.as_ref().ok()?.version.clone()));
+        let version = found.and_then(|one| Some(one.served.as_ref().ok()?.version.clone()));
         members.push(json!({
             "id": sid.0, "role": member.role.name(), "state": state, "draining": is_draining,
             "client": client, "addresses": addresses, "version": version,

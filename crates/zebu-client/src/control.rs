@@ -1,0 +1,244 @@
+//! Control requests, which zebu servers answer on their client ports. The server's `ops/admin/control.rs` has the format.
+//!
+//! Commands and servers of different releases meet. So readers ignore unknown fields in answers, and a field that a
+//! release lacks is optional.
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+/// The arguments of a control request.
+pub trait Request: Serialize {
+    /// The value of the field `command`.
+    const COMMAND: &'static str;
+    /// What the server sends unless it refuses.
+    type Answer: DeserializeOwned;
+
+    /// Returns the line that is sent.
+    fn line(&self) -> String {
+        let mut fields = json!(self);
+        fields["command"] = Self::COMMAND.into();
+        format!("zebu{fields}\n")
+    }
+}
+
+macro_rules! requests {
+    ($($command:literal: $request:ty => $answer:ty,)*) => {$(
+        impl Request for $request {
+            const COMMAND: &'static str = $command;
+            type Answer = $answer;
+        }
+    )*};
+}
+
+requests! {
+    "state": GetState => State,
+    "settings": GetSettings => Map<String, Value>,
+    "drain": Drain => State,
+    "move_leader": MoveLeader => Handover,
+    "activity": GetActivity => Activity,
+    "connections": GetConnections => Connections,
+}
+
+/// A request together with `USER:PASSWORD`.
+#[derive(Serialize)]
+pub struct WithAuth<'a, R> {
+    /// The login for the scheme `digest`.
+    pub auth: Option<&'a str>,
+    /// The request.
+    #[serde(flatten)]
+    pub request: &'a R,
+}
+
+impl<R: Request> Request for WithAuth<'_, R> {
+    const COMMAND: &'static str = R::COMMAND;
+    type Answer = R::Answer;
+}
+
+/// Asks for a server's place in its ensemble. Unlike `srvr`, this works on a server that serves no clients.
+#[derive(Serialize)]
+pub struct GetState;
+
+/// Asks for the settings that all members should share and that `conf` leaves out.
+#[derive(Serialize)]
+pub struct GetSettings;
+
+/// A server's place in its ensemble.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct State {
+    /// The server's id.
+    pub id: Option<i64>,
+    /// The name of a [`Mode`](crate::words::Mode), or `looking`.
+    pub mode: String,
+    /// The leader's id. An observer does not know it.
+    pub leader: Option<i64>,
+    /// The servers that this server knows to be running.
+    pub peers: Vec<i64>,
+    /// Whether the server sends its clients away.
+    pub draining: bool,
+    /// The number of connections that have a session or wait for one.
+    pub clients: usize,
+    /// The number of clients that the server has disconnected while it had no leader. Earlier releases do not count.
+    pub clients_lost: Option<u64>,
+    /// Only after a drain has begun: whether the leader has confirmed that the others are a quorum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub checked: Option<bool>,
+    /// The list of servers, if the caller may see it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub members: Option<String>,
+}
+
+/// Begins or ends a drain. Servers refuse unknown fields, so that a misspelt `undo` drains nothing.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Drain {
+    /// Ends the drain.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub undo: Option<bool>,
+    /// The time over which the connections are closed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub over_ms: Option<u64>,
+    /// Begins without asking the leader.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub force: Option<bool>,
+    /// Refuses if the leader cannot tell whether the others are a quorum.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub must_check: Option<bool>,
+}
+
+/// Asks the leader to hand over.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MoveLeader {
+    /// The successor. Without one, the leader chooses.
+    pub to: Option<i64>,
+}
+
+/// A handover that has begun.
+#[derive(Serialize, Deserialize)]
+pub struct Handover {
+    /// The server to which the leader hands over.
+    pub successor: i64,
+}
+
+/// Asks for the busiest paths and clients.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GetActivity {
+    /// Whether another member asks for a visitor of its console. The visitor gets nothing from that member's address.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forwarded: bool,
+}
+
+/// The load of one server.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Activity {
+    /// The busiest paths that the caller may see.
+    pub paths: Vec<PathLoad>,
+    /// The busiest clients.
+    pub clients: Vec<ClientLoad>,
+    /// What is missing, and why.
+    pub notes: Vec<String>,
+    /// The sum of all requests.
+    #[serde(flatten)]
+    pub rates: Rates,
+}
+
+/// Requests per second. `None` if a server does not tell.
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct Rates {
+    /// Reads and writes together.
+    pub requests: Option<f64>,
+    /// Requests that change nothing.
+    pub reads: Option<f64>,
+    /// Requests that ask for a change.
+    pub writes: Option<f64>,
+}
+
+/// The load on a path.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PathLoad {
+    /// A node, or `PARENT/*` for the nodes that have no row of their own.
+    pub path: String,
+    /// The requests for it.
+    #[serde(flatten)]
+    pub rates: Rates,
+}
+
+/// The load from a client.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct ClientLoad {
+    /// The client's address and port.
+    pub address: String,
+    /// Its session, if the caller may see it.
+    pub session: Option<String>,
+    /// Its requests.
+    #[serde(flatten)]
+    pub rates: Rates,
+}
+
+/// Asks for the connections of sessions.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct GetConnections {
+    /// Ids such as `0x1f`.
+    pub sessions: Vec<String>,
+    /// As in [`GetActivity`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_forwarded: bool,
+}
+
+/// The connections that one server has found.
+#[derive(Serialize, Deserialize)]
+pub struct Connections {
+    /// A session may have several while its client connects again.
+    pub clients: Vec<Connection>,
+}
+
+/// A client's connection.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Connection {
+    /// The client's address and port.
+    pub address: String,
+    /// `None` until the handshake is done.
+    pub session: Option<String>,
+    /// Packets since the client has connected.
+    pub requests: u64,
+    /// The age of the connection.
+    pub connected_ms: Option<u64>,
+    /// The timeout of the session.
+    pub timeout_ms: Option<u64>,
+    /// The average time to a reply.
+    pub latency_ms: Option<f64>,
+    /// The number of requests that have no reply yet.
+    pub outstanding: Option<usize>,
+    /// The number of ephemeral nodes of the session.
+    pub ephemerals: Option<usize>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_are_the_lines_that_released_servers_read() {
+        let check = |line: String, fields: &str| assert_eq!(line, format!("zebu{{{fields}}}\n"));
+        let (auth, request) = (Some("a:b"), &GetState);
+        check(request.line(), r#""command":"state""#);
+        check(WithAuth { auth, request }.line(), r#""auth":"a:b","command":"state""#);
+        check(MoveLeader { to: None }.line(), r#""command":"move_leader","to":null"#);
+        check(Drain::default().line(), r#""command":"drain""#);
+        check(GetActivity::default().line(), r#""command":"activity""#);
+        let (sessions, is_forwarded) = (vec!["0x1f".to_owned()], true);
+        let fields = r#""command":"connections","isForwarded":true,"sessions":["0x1f"]"#;
+        check(GetConnections { sessions, is_forwarded }.line(), fields);
+    }
+
+    #[test]
+    fn state_of_earlier_and_later_releases_is_read() {
+        let text = r#"{"id":1,"mode":"leader","leader":1,"peers":[2,1],"draining":false,"clients":4,"new":0}"#;
+        let state: State = serde_json::from_str(text).unwrap();
+        assert_eq!((state.clients, state.clients_lost, state.checked), (4, None, None));
+    }
+}
