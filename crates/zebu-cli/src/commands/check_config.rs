@@ -4,15 +4,14 @@ use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 
 use clap::Args;
-use parking_lot::Mutex;
 use serde_json::{Value, json};
 use zebu_server::config::{Config, ExplainedSetting, Explanation, Level, Place, SettingState, explain};
 
 use crate::common::exit_codes;
-use crate::common::options::{Defines, ReportOptions};
+use crate::common::log::Written;
+use crate::common::options::{Defines, Outcome, ReportOptions};
 use crate::common::text::one_line;
 
 /// Explain a configuration file line by line, and check whether a server would start with it.
@@ -39,19 +38,10 @@ pub(crate) struct CheckConfig {
     report: ReportOptions,
 }
 
-/// Result of the check. Each variant's value is the command's exit code.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-enum Outcome {
-    Starts = 0,
-    Refused = 1,
-    HasWarnings = 3,
-}
-
 pub(crate) const CODES: [(u8, &str); 4] = [
-    (Outcome::Starts as u8, "a server with this configuration starts"),
+    (Outcome::Fine as u8, "a server with this configuration starts"),
     (
-        Outcome::Refused as u8,
+        Outcome::HasProblems as u8,
         "it would be refused; the lines `error:` say why",
     ),
     exit_codes::INVALID_ARGUMENTS,
@@ -110,11 +100,11 @@ impl Checked {
             .map(|(level, _)| *level)
             .chain(self.explanation.notices.iter().map(|notice| notice.level()));
         if !self.errors.is_empty() {
-            Outcome::Refused
+            Outcome::HasProblems
         } else if is_strict && (levels.any(|level| level == Level::Warning) || !self.file_warnings.is_empty()) {
             Outcome::HasWarnings
         } else {
-            Outcome::Starts
+            Outcome::Fine
         }
     }
 
@@ -268,7 +258,7 @@ const fn name(level: Level) -> &'static str {
 
 /// Runs a function, and returns the warnings that it logs.
 fn with_warnings<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
-    let lines = Lines::default();
+    let lines = Written::default();
     let writer = lines.clone();
     let subscriber = tracing_subscriber::fmt()
         .with_max_level(tracing::Level::WARN)
@@ -279,22 +269,5 @@ fn with_warnings<T>(run: impl FnOnce() -> T) -> (T, Vec<String>) {
         .with_writer(move || writer.clone())
         .finish();
     let result = tracing::subscriber::with_default(subscriber, run);
-    let bytes = std::mem::take(&mut *lines.0.lock());
-    let text = String::from_utf8_lossy(&bytes);
-    (result, text.lines().map(|line| one_line(line.trim())).collect())
-}
-
-/// Log lines in memory.
-#[derive(Clone, Default)]
-struct Lines(Arc<Mutex<Vec<u8>>>);
-
-impl io::Write for Lines {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.0.lock().extend_from_slice(bytes);
-        Ok(bytes.len())
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+    (result, lines.text().lines().map(|line| one_line(line.trim())).collect())
 }

@@ -16,13 +16,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use zebu_store::{LogFile, RealDisk, SnapshotFile, list_old_replaced};
+use zebu_store::{LogFile, RealDisk, SnapshotFile, VERSION_DIR, list_old_replaced};
 
 use crate::common::date::{self, date};
 use crate::common::exit_codes;
 use crate::common::snapshot::is_undamaged;
-
-const VERSION_DIR: &str = "version-2";
 
 /// Delete old snapshots and logs.
 ///

@@ -50,10 +50,7 @@ impl Repair {
                 let _ = writeln!(io::stdout(), "{text}");
                 ExitCode::SUCCESS
             }
-            Err(error) => {
-                let _ = writeln!(io::stderr(), "error: {}: {error}", self.data_dir.display());
-                ExitCode::FAILURE
-            }
+            Err(error) => exit_codes::fail(1, format_args!("{}: {error}", self.data_dir.display())),
         }
     }
 

@@ -47,6 +47,14 @@ pub(crate) struct ReportOptions {
     pub(crate) json: bool,
 }
 
+/// The result of a diagnostic command. Each variant's value is the exit code.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Outcome {
+    Fine = 0,
+    HasProblems = 1,
+    HasWarnings = 3,
+}
+
 /// The login for ACLs of the scheme `digest`.
 #[derive(Args)]
 pub(crate) struct AuthOptions {

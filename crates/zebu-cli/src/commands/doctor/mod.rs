@@ -22,7 +22,7 @@ use zebu_server::Config;
 use zebu_server::config::explain;
 
 use crate::common::exit_codes;
-use crate::common::options::{Defines, ReportOptions};
+use crate::common::options::{Defines, Outcome, ReportOptions};
 use crate::common::protection::ProtectionOptions;
 use finding::{Findings, Severity};
 use members::Members;
@@ -56,17 +56,8 @@ pub(crate) struct Doctor {
     protection: ProtectionOptions,
 }
 
-/// Exit code of the command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(u8)]
-enum Outcome {
-    Healthy = 0,
-    HasProblems = 1,
-    HasWarnings = 3,
-}
-
 pub(crate) const CODES: [(u8, &str); 4] = [
-    (Outcome::Healthy as u8, "no problems were found"),
+    (Outcome::Fine as u8, "no problems were found"),
     (Outcome::HasProblems as u8, "there are problems"),
     exit_codes::INVALID_ARGUMENTS,
     (Outcome::HasWarnings as u8, "only with --strict: there are warnings"),
@@ -86,7 +77,7 @@ impl Doctor {
         let outcome = match findings.worst() {
             Severity::Problem => Outcome::HasProblems,
             Severity::Warning if self.report.strict => Outcome::HasWarnings,
-            Severity::Warning | Severity::Note | Severity::Good => Outcome::Healthy,
+            Severity::Warning | Severity::Note | Severity::Good => Outcome::Fine,
         };
         ExitCode::from(outcome as u8)
     }

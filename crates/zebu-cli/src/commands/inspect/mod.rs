@@ -98,11 +98,9 @@ impl Inspect {
             Ok(code) => ExitCode::from(code),
             Err(InspectError::Output(error)) if is_closed(&error) => ExitCode::SUCCESS,
             Err(error) => {
-                // Print whatever was read before the failure. Ignore write errors, because the exit code also reports
-                // the failure.
+                // Print whatever was read before the failure.
                 let _ = out.flush();
-                let _ = writeln!(io::stderr(), "error: {error}");
-                ExitCode::FAILURE
+                exit_codes::fail(1, error)
             }
         }
     }

@@ -75,32 +75,9 @@ impl Visit for Visitor<'_> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use std::sync::Arc;
-
-    use parking_lot::Mutex;
-
+mod tests {
+    use super::super::Written;
     use super::*;
-
-    /// Captures a subscriber's output.
-    #[derive(Clone, Default)]
-    pub(in super::super) struct Written(Arc<Mutex<Vec<u8>>>);
-
-    impl Written {
-        pub(in super::super) fn text(&self) -> String {
-            String::from_utf8(self.0.lock().clone()).unwrap()
-        }
-    }
-
-    impl std::io::Write for Written {
-        fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
-            self.0.lock().write(bytes)
-        }
-
-        fn flush(&mut self) -> std::io::Result<()> {
-            Ok(())
-        }
-    }
 
     #[test]
     fn values_with_spaces_quotes_or_equal_signs_are_quoted() {

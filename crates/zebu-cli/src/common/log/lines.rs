@@ -54,8 +54,8 @@ where
 
 #[cfg(test)]
 mod tests {
+    use super::super::Written;
     use super::super::fields::Fields;
-    use super::super::fields::tests::Written;
     use super::*;
 
     #[test]
