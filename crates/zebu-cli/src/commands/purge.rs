@@ -16,13 +16,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use clap::Args;
 use jiff::tz::TimeZone;
-use zebu_store::{LogFile, RealDisk, SnapshotFile, list_old_replaced};
+use zebu_store::{LogFile, RealDisk, SnapshotFile, VERSION_DIR, list_old_replaced};
 
 use crate::common::date::{self, date};
 use crate::common::exit_codes;
 use crate::common::snapshot::is_undamaged;
-
-const VERSION_DIR: &str = "version-2";
 
 /// Delete old snapshots and logs.
 ///
@@ -53,11 +51,7 @@ impl Purge {
         let data_dir = self.data_dir.as_ref().unwrap_or(&self.log_dir);
         match purge(&self.log_dir, data_dir, self.count as usize, &mut io::stdout()) {
             Ok(()) => ExitCode::SUCCESS,
-            Err(error) => {
-                // Ignore any error from printing the message, because the exit code also reports the failure.
-                let _ = writeln!(io::stderr(), "error: {error}");
-                ExitCode::FAILURE
-            }
+            Err(error) => exit_codes::fail(1, error),
         }
     }
 }
