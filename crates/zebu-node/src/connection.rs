@@ -62,6 +62,11 @@ pub trait Outputs<C> {
     /// Appends output to be sent on a connection.
     fn send(&mut self, conn: &C, encode: impl FnOnce(&mut Rope));
 
+    /// Reports that the output that was just sent is the reply to a read with this opcode and record.
+    fn sent_read(&mut self, conn: &C, op: i32, body: &[u8]) {
+        let _ = (conn, op, body);
+    }
+
     /// Reports that a request passed to [`Node::requests`](crate::Node::requests) is complete. Its reply, if there is
     /// one, has already been appended to the connection's output.
     fn answered(&mut self, conn: &C, answered: Answered);

@@ -49,11 +49,11 @@ pub use node::restore::RestoreStep;
 pub use node::{LearnerKey, Node, NodeConfig, NodeRole, Now, PendingConnect};
 pub use output::{Chunk, Mark, Rope};
 pub use punctuality::Punctuality;
-pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed};
+pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed, encode_multi_error};
 pub use room::{DiskState, MemoryShares, MemoryUse, Room, Shortage, SinceSnapshot, Volume};
 pub use session::{Expired, REPORT_GAP_MS_MAX, SessionHandle, SessionTracker, bucket_end};
 pub use standalone::Standalone;
-pub use watch::{Fired, Swept, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};
+pub use watch::{Fired, Swept, WatchCounts, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};
 pub use zebu_tree::{Divergence, Listing};
 
 #[cfg(test)]

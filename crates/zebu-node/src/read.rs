@@ -575,7 +575,7 @@ impl Replica {
     ) -> WatchesResumed {
         let op = OpCode::from_i32(op).filter(|op| op.sets_watches());
         // The watches in a request are registered in batches, one batch per call. An invalid request must not register
-        // any of them, so validate the whole request on the first call.
+        // any of them, so validate the whole request on the first call, unless the caller has done that.
         let is_first = *position == LostWatchesPosition::default();
         let is_valid = |op: OpCode| {
             LostWatches::from(op, body, *position)
@@ -679,7 +679,7 @@ fn encode_children(node: &NodeView<'_>, out: &mut Rope) {
 
 /// Encodes an error as the result of one element of a multi. The error code is written twice, because some clients read
 /// the first copy and others the second.
-pub(crate) fn encode_multi_error(code: i32, out: &mut impl Write) {
+pub fn encode_multi_error(code: i32, out: &mut impl Write) {
     MultiHeader {
         kind: OpCode::Error.code(),
         done: false,

@@ -21,9 +21,11 @@ use zebu_proto::jute::{begin_frame, end_frame};
 use zebu_proto::{Perms, Xid, Zxid, path};
 use zebu_tree::{Change, Rights, Settings};
 
+pub use self::counts::WatchCounts;
 use self::table::{Hashed, NONE, Table, Unused};
 use crate::connection::{ConnId, Connection, Outputs};
 
+mod counts;
 mod memory;
 mod table;
 #[cfg(test)]
@@ -108,6 +110,7 @@ struct Watching<C> {
     /// Number of paths with a data watch.
     data_watches: usize,
     child_watches: usize,
+    kinds: counts::Kinds,
     has_ended: bool,
 }
 
@@ -330,6 +333,7 @@ impl<C: Connection> WatchTable<C> {
                 first: NONE,
                 data_watches: 0,
                 child_watches: 0,
+                kinds: counts::Kinds::default(),
                 has_ended: false,
             })
         });
@@ -340,13 +344,14 @@ impl<C: Connection> WatchTable<C> {
             let first = [NONE; 3];
             self.paths.insert(Path { text, hash, first })
         });
-        match self
-            .find(path, conn, list)
-            .and_then(|watch| self.watches.get_mut(watch))
-        {
+        let watch = self.find(path, conn, list);
+        let watch = watch.and_then(|watch| self.watches.get_mut(watch));
+        let before = watch.as_ref().map_or(0, |watch| watch.modes);
+        match watch {
             Some(watch) => watch.modes |= mode,
             None => self.link(path, conn, list, mode),
         }
+        self.count_persistent(conn, list, [before, before | mode]);
     }
 
     fn find_conn(&self, conn: ConnId) -> Option<u32> {
@@ -467,6 +472,7 @@ impl<C: Connection> WatchTable<C> {
         if watching.has_ended {
             return;
         }
+        add(&mut watching.kinds.records[list as usize], 1);
         if list == List::Child {
             add(&mut watching.child_watches, 1);
             add(&mut self.child_watches, 1);
@@ -523,7 +529,8 @@ impl<C: Connection> WatchTable<C> {
         };
         let before = watch.modes;
         watch.modes &= !modes;
-        let after = watch.modes;
+        let (conn, list, after) = (watch.conn, watch.list, watch.modes);
+        self.count_persistent(conn, list, [before, after]);
         if after == 0 {
             self.unlink(number);
         }

@@ -347,6 +347,7 @@ impl<C: Connection> Common<C> {
                     outputs.send(conn, |rope| {
                         after = replica.read(&watches, &reader, queued.xid, queued.op, body, rope);
                     });
+                    outputs.sent_read(conn, queued.op, body);
                 }
                 PendingKind::Sync { body, .. } => {
                     let reader = Reader {

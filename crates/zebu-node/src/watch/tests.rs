@@ -227,3 +227,28 @@ fn data_watch_and_child_watch_of_a_deleted_node_both_count_as_fired() {
     };
     assert_eq!(table.fired().deleted, deleted);
 }
+
+#[test]
+fn watches_of_a_connection_are_counted_once_and_by_kind() {
+    let (mut table, conn) = (WatchTable::new(1), Conn(1));
+    let counts = |table: &WatchTable<Conn>| {
+        let counts = table.counts_of(ConnId(1));
+        [counts.data, counts.children, counts.persistent, counts.recursive]
+    };
+    table.add_data(&Conn(2), "/a", WatchMode::Standard);
+    for _ in 0..2 {
+        table.add_data(&conn, "/a", WatchMode::Standard);
+        table.add_data(&conn, "/b", WatchMode::Standard);
+        table.add_child(&conn, "/a", WatchMode::Standard);
+        table.add_data(&conn, "/a", WatchMode::Recursive);
+        table.add_data(&conn, "/b", WatchMode::Persistent);
+        table.add_child(&conn, "/b", WatchMode::Persistent);
+        assert_eq!(counts(&table), [1, 1, 1, 1]);
+    }
+    table.remove(ConnId(1), "/b", WatcherType::Persistent);
+    assert_eq!(counts(&table), [2, 1, 0, 1]);
+    table.remove(ConnId(1), "/a", WatcherType::Any);
+    assert_eq!(counts(&table), [1, 0, 0, 0]);
+    table.remove_connection(ConnId(1));
+    assert_eq!(counts(&table), [0; 4]);
+}

@@ -43,6 +43,16 @@ pub struct LostWatchesPosition {
     lists: usize,
     /// Number of paths left in the current list.
     left: usize,
+    /// Whether [`LostWatches::check_portion`] has reached the end of the request.
+    is_checked: bool,
+}
+
+impl LostWatchesPosition {
+    /// Returns whether the whole request is known to be valid.
+    #[must_use]
+    pub const fn is_checked(&self) -> bool {
+        self.is_checked
+    }
 }
 
 /// Reads the paths in a `SetWatches` or `SetWatches2` request, starting at a given position.
@@ -83,7 +93,9 @@ impl<'a> LostWatches<'a> {
     /// If the record ends early, a length is out of range, or a list or path is null.
     pub fn next_path(&mut self) -> Result<Option<(LostWatch, Cow<'a, str>)>, DecodeError> {
         let reader = &mut self.reader;
-        let LostWatchesPosition { offset, lists, left } = &mut self.position;
+        let LostWatchesPosition {
+            offset, lists, left, ..
+        } = &mut self.position;
         while *left == 0 {
             let Some((_, field)) = self.lists.get(*lists) else {
                 return Ok(None);
@@ -106,6 +118,23 @@ impl<'a> LostWatches<'a> {
     pub fn check(mut self) -> Result<(), DecodeError> {
         while self.next_path()?.is_some() {}
         Ok(())
+    }
+
+    /// Validates up to `count` paths, and returns where to continue. After the last path, that is the first one again,
+    /// marked as [checked](LostWatchesPosition::is_checked).
+    ///
+    /// # Errors
+    /// Same as [`LostWatches::next_path`].
+    pub fn check_portion(mut self, count: usize) -> Result<LostWatchesPosition, DecodeError> {
+        for _ in 0..count {
+            if self.next_path()?.is_none() {
+                return Ok(LostWatchesPosition {
+                    is_checked: true,
+                    ..LostWatchesPosition::default()
+                });
+            }
+        }
+        Ok(self.position)
     }
 }
 

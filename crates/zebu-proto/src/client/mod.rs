@@ -10,6 +10,7 @@
 mod connect;
 mod event;
 mod frame;
+mod head;
 mod lost_watches;
 mod multi;
 pub mod raise;
@@ -20,6 +21,7 @@ pub mod response;
 pub use connect::{ConnectRequest, ConnectResponse};
 pub use event::{EventType, WatchedEvent};
 pub use frame::{RequestBatch, RequestFrame, RequestHeader};
+pub use head::path_in_head;
 pub use lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 pub use multi::{MultiHeader, MultiOp, MultiRequest};
 pub use reply::ReplyHeader;
