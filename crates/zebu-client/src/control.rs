@@ -38,6 +38,7 @@ requests! {
     "move_leader": MoveLeader => Handover,
     "activity": GetActivity => Activity,
     "connections": GetConnections => Connections,
+    "culprits": GetCulprits => Culprits,
 }
 
 /// A request together with `USER:PASSWORD`.
@@ -175,6 +176,58 @@ pub struct ClientLoad {
     /// Its requests.
     #[serde(flatten)]
     pub rates: Rates,
+    /// Its watches.
+    #[serde(flatten)]
+    pub watches: Watches,
+}
+
+/// The watches of a connection. `None` if a server does not tell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Watches {
+    /// The sum of the four kinds.
+    pub watches: Option<usize>,
+    /// One-time watches on the data or the existence of a node.
+    pub data_watches: Option<usize>,
+    /// One-time watches on children.
+    pub child_watches: Option<usize>,
+    /// Persistent watches that are not recursive.
+    pub persistent_watches: Option<usize>,
+    /// Persistent recursive watches.
+    pub recursive_watches: Option<usize>,
+}
+
+/// Asks for the nodes, requests and replies that are near or above a limit.
+#[derive(Serialize)]
+pub struct GetCulprits;
+
+/// What one server has found.
+#[derive(Serialize, Deserialize)]
+pub struct Culprits {
+    /// Nodes first, then requests and replies.
+    pub culprits: Vec<Culprit>,
+}
+
+/// A node, request or reply that is near or above a limit.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Culprit {
+    /// `data`, `children`, `counter`, `version`, `missing_acl`, `request` or `reply`.
+    pub kind: String,
+    /// `None` if the request has no path, or the caller may not see it.
+    pub path: Option<String>,
+    /// Whether there is a path that the caller may not see.
+    pub is_hidden: bool,
+    /// Whether this harms only clients whose limit is lower than the server's.
+    pub is_note: bool,
+    /// Bytes, or the number.
+    pub value: u64,
+    /// The limit, in the same unit.
+    pub limit: u64,
+    /// What is wrong, without the path.
+    pub text: String,
+    /// What an operator can do.
+    pub remedy: String,
 }
 
 /// Asks for the connections of sessions.
@@ -215,6 +268,9 @@ pub struct Connection {
     pub outstanding: Option<usize>,
     /// The number of ephemeral nodes of the session.
     pub ephemerals: Option<usize>,
+    /// The watches of the connection.
+    #[serde(flatten)]
+    pub watches: Watches,
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@ import java.util.List;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.apache.zookeeper.CreateMode;
+import org.apache.zookeeper.KeeperException;
 import org.apache.zookeeper.ZooDefs.Ids;
 import org.apache.zookeeper.admin.ZooKeeperAdmin;
 import org.apache.zookeeper.data.Stat;
@@ -117,12 +118,20 @@ final class Nodes {
             c.set(path, values[values.length - 1 - turn]);
             c.get(path);
         }
+        boolean[] isLost = {false};
         c.call("a frame beyond the limit", () -> {
-            c.zk.setData(run.root, new byte[1_048_576 + 100], -1);
+            try {
+                c.zk.setData(run.root, new byte[1_048_576 + 100], -1);
+            } catch (KeeperException.ConnectionLossException lost) {
+                isLost[0] = true;
+                throw lost;
+            }
             return "done";
         });
-        c.awaitEvent();
-        c.awaitEvent();
+        if (isLost[0]) {
+            c.awaitEvent();
+            c.awaitEvent();
+        }
         c.exists(run.root);
     }
 

@@ -7,6 +7,7 @@ mod backup;
 mod bench;
 mod check_config;
 mod copies;
+mod culprits;
 mod descriptors;
 mod doctor;
 mod ensemble;

@@ -12,7 +12,7 @@ use crate::ClientError;
 /// Requests in flight. Servers throttle all clients at `globalOutstandingLimit`, of which a follower in an ensemble of
 /// five has 250 by default.
 const IN_FLIGHT_MAX: usize = 128;
-/// How often one request is sent. A request that is too large for the server loses every connection.
+/// How often one request is sent. A request that is too large for a Java server loses every connection.
 const ATTEMPTS_MAX: u32 = 5;
 
 /// The body of a reply, or the reason for which the server refused.

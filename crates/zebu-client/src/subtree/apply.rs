@@ -148,7 +148,9 @@ impl Plan {
             {
                 return Err(SubtreeError::OtherLeader);
             }
-            if failures == FAILURES_MAX || !(is_conflict || error.may_pass()) {
+            // zebu refuses a transaction above `jute.maxbuffer` as a whole, where Java closes the connection.
+            let is_too_large = at.is_none() && error.code() == Some(ErrorCode::BadArguments);
+            if failures == FAILURES_MAX || !(is_conflict || is_too_large || error.may_pass()) {
                 let path = at.and_then(|at| paths.get(at)).unwrap_or(&paths[0]);
                 return Err(SubtreeError::Write((*path).to_owned(), error));
             }

@@ -153,7 +153,9 @@ fn advice(error: &ClientError) -> &'static str {
         }
         ClientError::Refused(ErrorCode::Unimplemented) => " (TTL nodes need extendedTypesEnabled=true)",
         ClientError::Refused(ErrorCode::NotReadOnly) => " (the server lacks a quorum, disk space or memory)",
-        ClientError::ConnectionLost(_) => " (the node may be larger than the server's jute.maxbuffer)",
+        ClientError::ConnectionLost(_) | ClientError::Refused(ErrorCode::BadArguments) => {
+            " (the node may be larger than the server's jute.maxbuffer)"
+        }
         _ => "",
     }
 }

@@ -358,6 +358,11 @@ impl Incoming {
             self.kept.extend_from_slice(&bytes[used..]);
             self.settle(used, flow)
         } else {
+            // Growing step by step, a very long `setWatches` request would be copied in pieces that delay other clients.
+            if let Some(reserved) = self.reserved_bytes().filter(|bytes| self.is_long(*bytes)) {
+                self.kept
+                    .reserve_exact((reserved + 2 * READ_BYTES).saturating_sub(self.kept.len()));
+            }
             self.kept.extend_from_slice(bytes);
             self.resume()
         }
@@ -383,7 +388,12 @@ impl Incoming {
             self.room = None;
         }
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
-            let (frames, bytes) = (&self.shared.clients.limits.frames, frame_bytes(&self.kept));
+            let (limits, bytes) = (&self.shared.clients.limits, frame_bytes(&self.kept));
+            let frames = if self.is_long(bytes) {
+                &limits.watch_frames
+            } else {
+                &limits.frames
+            };
             let room = match frames.try_reserve(bytes) {
                 Some(reserved) => Room::Reserved(reserved),
                 None => Room::Awaited(frames.reserve(bytes)),
@@ -406,6 +416,11 @@ impl Incoming {
         self.conn.reserved.store(reserved, Ordering::Relaxed);
         let awaits_room = self.awaits_room() || self.requests.waits_for_room();
         self.conn.awaits_room.store(awaits_room, Ordering::Relaxed);
+    }
+
+    /// Returns whether a frame, with its prefix, exceeds `jute.maxbuffer`. Of such frames, only `setWatches` is kept.
+    fn is_long(&self, frame_bytes: usize) -> bool {
+        frame_bytes > 4 + self.shared.clients.frame_bytes_max
     }
 
     /// Returns whether reading is paused because large frames on other connections use too much memory.
@@ -543,7 +558,7 @@ fn frame_bytes(bytes: &[u8]) -> usize {
 /// would otherwise escape the server's memory limits, which count only the buffer's length.
 fn forget_front(kept: &mut Vec<u8>, used: usize) {
     kept.drain(..used);
-    if kept.len() <= kept.capacity() / KEPT_SLACK {
+    if used > 0 && kept.len() <= kept.capacity() / KEPT_SLACK {
         kept.shrink_to_fit();
     }
 }

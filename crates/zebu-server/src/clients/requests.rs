@@ -1,6 +1,7 @@
 //! Handles requests from a client with a session. Answers reads from the applied state, and submits all other requests
 //! to the node thread.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -16,8 +17,10 @@ use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::gate;
 use crate::state::shared::{ServerRole, Shared};
+use crate::telemetry::oversized::excess_of_reply;
 
 mod authentication;
+mod oversized;
 mod tally;
 mod throttled;
 
@@ -85,6 +88,8 @@ pub(crate) struct Requests {
     throttled_since: Option<Millis>,
     /// The client's SASL login, once it has begun.
     login: Option<Box<authentication::Login>>,
+    /// The request above `jute.maxbuffer` to which the next bytes belong, or whose error must be sent next.
+    skipped: Option<Box<oversized::Skipped>>,
 }
 
 /// Handles the requests from a single socket read.
@@ -171,6 +176,14 @@ impl Requests {
         let mut used = 0;
         let flow = loop {
             let rest = &bytes[used..];
+            // This comes first, because nothing else may take the bytes of a skipped request for frames.
+            if let Some((more, flow)) = turn.skip(rest) {
+                used += more;
+                if turn.state.skipped.is_some() {
+                    break flow;
+                }
+                continue;
+            }
             if let Some(held_back) = turn.held_back(rest) {
                 break held_back;
             }
@@ -196,7 +209,7 @@ impl Requests {
     }
 }
 
-impl Turn<'_> {
+impl<'a> Turn<'a> {
     /// Checks whether the connection must pause, either because too many requests are in flight or because its client
     /// is not reading replies. Returns `None` if it may continue handling requests.
     fn held_back(&mut self, bytes: &[u8]) -> Option<Flow> {
@@ -248,11 +261,10 @@ impl Turn<'_> {
             Ok(Some(_)) => return (0, Flow::Closed),
             Ok(None) if self.admit_size(announced_bytes(bytes)) => return (0, Flow::Read),
             Ok(None) => return (0, Flow::Closed),
-            Err(len) => {
-                tracing::warn!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, len, limit = self.shared.clients.frame_bytes_max, "connection closed: invalid length of a request (jute.maxbuffer)");
-                self.submit();
-                return (0, Flow::Closed);
-            }
+            Err(len) => match self.unusual_length(bytes, len) {
+                ControlFlow::Continue(frame) => frame,
+                ControlFlow::Break(handled) => return handled,
+            },
         };
         if self.must_authenticate(&frame) {
             self.submit();
@@ -288,7 +300,8 @@ impl Turn<'_> {
         if is_node_idle {
             return self.answer(frame, bytes);
         }
-        if let Some(list_bytes) = self.node_cost(&frame) {
+        // A `setWatches` request that this thread has checked stays here, with its position.
+        if let Some(list_bytes) = self.node_cost(&frame).filter(|_| !self.state.next_watch.is_checked()) {
             return self.gather(frame, list_bytes, bytes);
         }
         // Answer this read on the connection's own thread. It would occupy the node thread for too long, and all clients
@@ -337,26 +350,36 @@ impl Turn<'_> {
             .flatten()
     }
 
-    /// Answers consecutive read requests on the connection's own thread, directly from the tree. `bytes` holds the
-    /// unhandled requests, and `frame` is the first of them, already parsed.
-    fn answer<'b>(&mut self, mut frame: RequestFrame<'b>, bytes: &'b [u8]) -> Handled {
-        let mut held = Held {
+    /// Takes the locks for replies from this thread, or returns what the connection must do if it may not be answered now.
+    #[inline]
+    fn lock_for_answers(&self) -> Result<Held<'a>, Flow> {
+        let held = Held {
             replica: self.shared.replica.read(),
             queue: self.conn.outbox.lock(),
         };
         // A connection that was closed during an election has lost its watches, and must not be used afterwards.
         if self.conn.closing() == Some(Close::Now) {
-            return (0, Flow::Closed);
+            return Err(Flow::Closed);
         }
         if !held.replica.is_serving() && !held.replica.answers_held_reads(self.now) {
-            return (0, Flow::Wait);
+            return Err(Flow::Wait);
         }
         // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
         if !held.replica.leases().cover(self.handle, self.now) {
             drop(held);
             tracing::info!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, "connection closed: its session could soon expire elsewhere, because no leader with a quorum has confirmed it");
-            return (0, Flow::Closed);
+            return Err(Flow::Closed);
         }
+        Ok(held)
+    }
+
+    /// Answers consecutive read requests on the connection's own thread, directly from the tree. `bytes` holds the
+    /// unhandled requests, and `frame` is the first of them, already parsed.
+    fn answer<'b>(&mut self, mut frame: RequestFrame<'b>, bytes: &'b [u8]) -> Handled {
+        let mut held = match self.lock_for_answers() {
+            Ok(held) => held,
+            Err(flow) => return (0, flow),
+        };
         let reader = Reader {
             conn: self.conn,
             session: self.session,
@@ -369,6 +392,7 @@ impl Turn<'_> {
         let mut flow = Flow::Read;
         let mut yields = false;
         let mut is_unfinished = false;
+        let mut long_reply = None;
         loop {
             let Held { replica, queue } = &mut held;
             let before = queue.rope.len();
@@ -431,6 +455,13 @@ impl Turn<'_> {
                 flow = Flow::Wait;
                 break;
             }
+            let frame_bytes = reply_bytes.saturating_sub(4);
+            if let Some((excess, limit)) = excess_of_reply(frame_bytes, self.shared.clients.frame_bytes_max) {
+                let path = oversized::path_of_long_reply(replica.tree(), &frame);
+                long_reply = Some((excess, path, [frame_bytes, limit]));
+                yields = true;
+                break;
+            }
             if op_has(frame.op, OpCode::is_costly) || is_long_list {
                 yields = true;
                 break;
@@ -453,6 +484,9 @@ impl Turn<'_> {
         let zxid = held.replica.tree().last_zxid();
         tally.report_to_connection(&mut held.queue, zxid, self.now);
         drop(held);
+        if let Some((excess, path, sizes)) = long_reply {
+            self.report_oversized(excess, frame.op, path, sizes);
+        }
         tally.report_to_server(self.shared.clock.ns().saturating_sub(self.now_ns));
         self.received += tally.answers() as u64;
         if flow == Flow::Wait {

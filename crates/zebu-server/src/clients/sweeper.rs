@@ -12,6 +12,7 @@ use zebu_proto::Millis;
 use self::replaced::Replaced;
 use crate::connection::conn::Conn;
 use crate::ops::console::Console;
+use crate::ops::culprits;
 use crate::state::shared::{ServerRole, Shared};
 use crate::state::thread::{PanicGuard, guarded};
 use crate::state::{heartbeat, leftovers};
@@ -34,12 +35,14 @@ enum Fault {
     Silent,
 }
 
-/// Periodically closes the connections of misbehaving clients, and starts removing the watches of closed connections.
+/// Periodically closes the connections of misbehaving clients. Also starts removing the watches of closed connections,
+/// and the search for nodes near a limit.
 pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
     let _guard = PanicGuard::new(&shared);
     let mut end = shared.end();
     let mut watch_sweeper: Option<JoinHandle<()>> = None;
     let mut replaced = Replaced::new();
+    let (mut census, mut census_due) = (None::<tokio::task::JoinHandle<()>>, Millis(0));
     loop {
         tokio::select! {
             () = tokio::time::sleep(heartbeat::INTERVAL) => {}
@@ -54,6 +57,14 @@ pub(crate) async fn run(shared: Arc<Shared>, console: Arc<Console>) {
             let own = shared.clone();
             watch_sweeper = guarded(&shared, "zebu-watches", move || leftovers::sweep_watches(&own)).ok();
         }
+        if now >= census_due && census.as_ref().is_none_or(tokio::task::JoinHandle::is_finished) {
+            let own = shared.clone();
+            census_due = now.plus(culprits::TEND_EVERY_MS);
+            census = Some(tokio::task::spawn_blocking(move || {
+                let _guard = PanicGuard::new(&own);
+                culprits::tend(&own);
+            }));
+        }
         for (peer, fault) in close_faulty(&shared, now, &replaced) {
             report(peer, fault);
         }
@@ -66,7 +77,7 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
     let judge = Judge {
         now,
         is_tight: shared.clients.limits.is_tight(),
-        is_crowded: shared.clients.limits.frames.wanted() > 0,
+        is_crowded: shared.clients.limits.room_wanted() > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
         // Only followers and observers close connections that stay silent beyond the session timeout; a leader or
         // standalone server expires the session instead. Skip the check if this process has just been stalled, because
@@ -95,7 +106,7 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
     }
     holders.sort_unstable_by_key(|(bytes, ..)| Reverse(*bytes));
     let mut missing_for_replies = shared.clients.limits.unsent_excess();
-    let mut missing_for_requests = shared.clients.limits.frames.wanted();
+    let mut missing_for_requests = shared.clients.limits.room_wanted();
     for (bytes, conn, fault) in holders {
         let missing = match fault {
             Fault::Stalled => &mut missing_for_replies,

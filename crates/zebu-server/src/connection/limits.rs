@@ -75,6 +75,8 @@ pub(crate) struct Limits {
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
+    /// For `setWatches` requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
+    pub(crate) watch_frames: Arc<FrameRoom>,
     waiters: AtomicUsize,
     below: Notify,
 }
@@ -111,6 +113,7 @@ impl Limits {
             replaced_bytes: AtomicUsize::new(0),
             partial_bytes: AtomicUsize::new(0),
             frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
+            watch_frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
             waiters: AtomicUsize::new(0),
             below: Notify::new(),
         }
@@ -126,6 +129,7 @@ impl Limits {
             unsent_bytes_hard_max: memory.buffer(UNSENT_BYTES_TOTAL_HARD_MAX, 12),
             partial_bytes_max,
             frames: Arc::new(FrameRoom::new(partial_bytes_max)),
+            watch_frames: Arc::new(FrameRoom::new(memory.buffer(PARTIAL_BYTES_TOTAL_MAX, 16))),
             ..self
         }
     }
@@ -275,6 +279,11 @@ impl Limits {
     /// from its sockets.
     pub(crate) fn is_crowded(&self) -> bool {
         self.partial_bytes.load(Ordering::Relaxed) > self.partial_bytes_max / 2
+    }
+
+    /// Returns the total size of the frames that wait for a reservation, in bytes.
+    pub(crate) fn room_wanted(&self) -> usize {
+        self.frames.wanted() + self.watch_frames.wanted()
     }
 
     /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.

@@ -268,7 +268,7 @@ fn warn_of_odd_nodes(tree: &Tree) {
         tracing::warn!(
             target: LOG_TARGET,
             nodes = closed,
-            "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; in an ensemble the leader resends the ACLs, but on a standalone server they are lost"
+            "neither the snapshot nor the log has the ACLs of some nodes, so only superusers have access to these nodes; in an ensemble the leader resends the ACLs, but on a standalone server they are lost. Nodes that stay without one are named once the server serves"
         );
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zebu_node::{Answered, ClientRequests, Close, Connection as _, Outputs, Rope, SessionHandle};
-use zebu_proto::client::ConnectResponse;
+use zebu_proto::client::{ConnectResponse, path_in_head};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::Outcome;
@@ -15,7 +15,8 @@ use crate::base::clock;
 use crate::connection::conn::ConnHandle;
 use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
-use crate::telemetry::audit::Journal;
+use crate::telemetry::audit::{Journal, path_of};
+use crate::telemetry::oversized::{Incident, excess_of_reply};
 use crate::telemetry::slow::SlowRequests;
 use crate::telemetry::stats::{Reading, Replies as ReplyStats, Run, fine};
 
@@ -36,6 +37,8 @@ pub(crate) struct Replies {
     /// Addresses of clients that were disconnected for not reading their replies. The warnings about them are logged at
     /// the next flush.
     hopeless: Vec<SocketAddr>,
+    /// Replies that are too long for Java clients. They are reported at the next flush.
+    long_replies: Vec<Incident>,
     /// Monotonic timestamp for the current batch of replies.
     pub(crate) now: Millis,
     now_ns: u64,
@@ -108,6 +111,13 @@ impl Outputs<ConnHandle> for Replies {
         }
     }
 
+    fn sent_read(&mut self, conn: &ConnHandle, op: i32, body: &[u8]) {
+        // The output for `setWatches` is many events, each a frame of its own.
+        if let Some(known) = OpCode::from_i32(op).filter(|op| !op.sets_watches()) {
+            self.check_length(conn, op, || path_in_head(known, body).map(Into::into));
+        }
+    }
+
     fn answered(&mut self, conn: &ConnHandle, answered: Answered) {
         if answered.is_refused
             && let Some(audit) = &mut self.audit
@@ -163,6 +173,10 @@ impl Outputs<ConnHandle> for Replies {
     fn answered_write(&mut self, conn: &ConnHandle, answered: Answered, txn: &Txn) {
         self.slow
             .observe(|| (conn.session(), conn.peer), &answered, Some(txn), self.now);
+        self.check_length(conn, answered.op, || match txn {
+            Txn::Multi(elements) => elements.iter().find_map(path_of).map(Into::into),
+            txn => path_of(txn).map(Into::into),
+        });
         self.count_answer(conn, answered);
     }
 
@@ -187,6 +201,7 @@ impl Replies {
             shared: shared.clone(),
             noted: Vec::new(),
             hopeless: Vec::new(),
+            long_replies: Vec::new(),
             now: shared.clock.mono(),
             now_ns: shared.clock.ns(),
             last_zxid: Zxid::ZERO,
@@ -266,6 +281,24 @@ impl Replies {
         let latency = Reading::of(latency_ms, 1);
         let mut queue = conn.outbox.peek();
         queue.stats.answered(&answered, &latency, latency_ms, self.now);
+    }
+
+    /// Notes the reply that was just sent, if it is too long for Java clients.
+    #[inline]
+    fn check_length(&mut self, conn: &ConnHandle, op: i32, path: impl FnOnce() -> Option<String>) {
+        let bytes = self.sent_bytes.saturating_sub(4);
+        if let Some((excess, limit)) = excess_of_reply(bytes, self.shared.clients.frame_bytes_max) {
+            self.long_replies.push(Incident {
+                excess,
+                op,
+                path: path(),
+                peer: conn.peer,
+                session: conn.session(),
+                bytes,
+                limit,
+                at: self.now,
+            });
+        }
     }
 
     /// Records a request in the server and connection statistics.
@@ -379,6 +412,9 @@ impl Replies {
             tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client is not reading, and too much unsent data is queued for it");
         }
         let clients = &self.shared.clients;
+        while let Some(incident) = self.long_replies.pop() {
+            clients.oversized.report(incident, &self.shared.stats.requests);
+        }
         if self.noted.len() <= WRITTEN_HERE_MAX {
             self.noted
                 .drain(..)

@@ -7,9 +7,10 @@
 use std::net::{IpAddr, SocketAddr};
 
 use zebu_config::{Config, ConsoleNodes};
-use zebu_proto::Id;
+use zebu_http::HeaderMap;
+use zebu_proto::{Id, Perms};
 use zebu_tls::{ClientAuth, PeerCertificate, TlsContext, TlsError, TlsSettings};
-use zebu_tree::access;
+use zebu_tree::{Tree, access};
 
 use crate::state::shared::Shared;
 
@@ -104,6 +105,26 @@ pub(crate) fn admit_to_statistics(config: &Config, is_here: bool, ids: &[Id]) ->
         true => Err(Closed::NoLogin),
         false => Ok(()),
     }
+}
+
+/// Returns how a path that a client has used is shown to a reader: not at all if the node or an ancestor may not be read.
+/// Hides the names below a missing node, because its ACL may have protected them a moment ago.
+pub(crate) fn shown_as(tree: &Tree, path: String, ids: &[Id]) -> Option<String> {
+    for end in path.match_indices('/').map(|(at, _)| at).chain([path.len()]) {
+        match tree.node(&path[..end]) {
+            Some(node) if !node.permits(Perms::READ, ids) => return None,
+            None if end < path.len() => return Some(format!("{}/*", &path[..end])),
+            _ => {}
+        }
+    }
+    Some(path)
+}
+
+/// Returns whether a request has come through a proxy. Such a request never counts as local, because a proxy on this
+/// machine may be forwarding it for a remote user.
+pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
+    let fields = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
+    fields.iter().any(|field| headers.contains_key(*field))
 }
 
 fn check_console_nodes(config: &Config, is_here: bool) -> Result<(), Closed> {

@@ -1,6 +1,7 @@
 //! What the threads of a server share. [`shared`] joins the parts, which do not know it.
 
 pub(crate) mod applied;
+pub(crate) mod census;
 pub(crate) mod couriers;
 pub(crate) mod disk_room;
 pub(crate) mod drain;

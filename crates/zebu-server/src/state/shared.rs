@@ -27,6 +27,7 @@ use crate::connection::conn::{Conn, ConnHandle};
 use crate::connection::connection_throttle::ConnectionThrottle;
 use crate::connection::limits::Limits;
 use crate::state::applied::Applied;
+use crate::state::census::Census;
 use crate::state::couriers::Couriers;
 use crate::state::disk_room::DiskRoom;
 use crate::state::drain::Drain;
@@ -40,6 +41,7 @@ use crate::state::pauses::Pauses;
 use crate::state::snapshot_requests::SnapshotRequests;
 use crate::state::word_turns::WordTurns;
 use crate::telemetry::audit::AuditLog;
+use crate::telemetry::oversized::Oversized;
 use crate::telemetry::stats::ServerStats;
 
 const LOG_TARGET: &str = "zebu_server::shared";
@@ -47,6 +49,11 @@ const LOG_TARGET: &str = "zebu_server::shared";
 /// Java ZooKeeper's default trace mask. It has no effect in zebu; the four-letter words `gtmk` and `stmk` just get and
 /// set it.
 const TRACE_MASK: i64 = 306;
+
+/// Limit for `setWatches`, in which the C client sends all its watches: room for half a million long paths.
+const WATCHES_BYTES_MAX: usize = 64 << 20;
+/// Limit for a request that is skipped. Four printable characters are a greater length, so text still ends a connection.
+const SKIPPED_BYTES_MAX: usize = 256 << 20;
 
 /// A server's role, as shown to clients and operators.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,6 +113,7 @@ pub(crate) struct Shared {
     pub(crate) queue: NodeQueue,
     pub(crate) stats: ServerStats,
     pub(crate) memory: MemoryLimit,
+    pub(crate) census: Census,
     /// The audit log's event queue; `None` if audit logging is disabled.
     pub(crate) audit: Option<Arc<AuditLog>>,
     pub(crate) clients: ClientState,
@@ -135,6 +143,10 @@ pub(crate) struct ClientState {
     pub(crate) local_sessions: AtomicU64,
     /// Maximum size of a frame from a client.
     pub(crate) frame_bytes_max: usize,
+    /// Maximum size of a `setWatches` request, and of another request that is skipped without closing its connection.
+    pub(crate) watches_bytes_max: usize,
+    pub(crate) skipped_bytes_max: usize,
+    pub(crate) oversized: Oversized,
     pub(crate) trace_mask: AtomicI64,
     pub(crate) words: WordTurns,
     /// Addresses of the plain and secure client ports; set once the sockets are bound.
@@ -249,6 +261,8 @@ impl Shared {
         let limits = Limits::new(&config.limits, &config.request_throttle).within(memory.shares);
         let connection_throttle = ConnectionThrottle::new(&config.connection_throttle, hash_seed);
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;
+        let beyond_frames = |bytes: usize| bytes.max(frame_bytes_max.saturating_mul(4));
+        let watches_bytes_max = memory.shares.buffer(beyond_frames(WATCHES_BYTES_MAX), 16);
         // An ensemble member starts out looking for a leader, and the four-letter words must show that state right
         // away.
         let role = match config.is_distributed() {
@@ -257,6 +271,7 @@ impl Shared {
         };
         Self {
             memory,
+            census: Census::default(),
             audit: AuditLog::new(&config.audit),
             certificates: Mutex::default(),
             clock,
@@ -280,6 +295,9 @@ impl Shared {
                 sessions: AtomicU64::new(0),
                 local_sessions: AtomicU64::new(0),
                 frame_bytes_max,
+                watches_bytes_max: watches_bytes_max.max(frame_bytes_max),
+                skipped_bytes_max: beyond_frames(SKIPPED_BYTES_MAX),
+                oversized: Oversized::default(),
                 trace_mask: AtomicI64::new(TRACE_MASK),
                 words: WordTurns::new(),
                 addresses: OnceLock::new(),

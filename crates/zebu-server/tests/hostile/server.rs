@@ -17,6 +17,9 @@ pub(crate) const DIR_VARIABLE: &str = "ZEBU_HOSTILE_DATA_DIR";
 /// Optional environment variable that sets the server's open-file limit.
 pub(crate) const FILES_VARIABLE: &str = "ZEBU_HOSTILE_FILES";
 
+/// Optional environment variable that sets the server's memory limit, in bytes.
+pub(crate) const MEMORY_VARIABLE: &str = "ZEBU_HOSTILE_MEMORY";
+
 /// Limit on the server's address space, far above what any attack should make it use.
 const ADDRESS_SPACE_MAX: u64 = 8 << 30;
 
@@ -34,6 +37,9 @@ pub(crate) fn serve(dir: &Path) -> ExitCode {
     let mut config = Config::for_test(dir);
     // Use a long timeout for connections that have no session, because some attackers stay silent for a while.
     config.limits.sessionless_cnxn_timeout_ms = 60_000;
+    if let Ok(bytes) = env::var(MEMORY_VARIABLE) {
+        config.memory_limit_bytes = bytes.parse().ok();
+    }
     if files.is_some() {
         // Force a new log file for every write, to test whether the server can still open files.
         config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1);

@@ -96,19 +96,6 @@ fn a_connection_without_a_session_is_closed_after_a_timeout() {
 }
 
 #[test]
-fn a_frame_longer_than_the_limit_closes_its_connection() {
-    let running = start(|config| config.limits.jute_max_buffer_bytes = 1000);
-    let (mut one, mut other) = (client(&running).unwrap(), client(&running).unwrap());
-    other.create("/fits", &[0; 900]);
-    one.socket().write_all(&1001u32.to_be_bytes()).unwrap();
-    assert_eq!(one.reply(), None);
-    let mut negative = client(&running).unwrap();
-    negative.socket().write_all(&(-1i32).to_be_bytes()).unwrap();
-    assert_eq!(negative.reply(), None);
-    other.create("/still-there", b"");
-}
-
-#[test]
 fn a_large_request_above_the_bound_closes_its_connection() {
     let running = start(|config| {
         config.limits.large_requests.threshold_bytes = NonZeroU32::new(100);

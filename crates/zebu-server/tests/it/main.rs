@@ -11,6 +11,7 @@ mod ensemble_names;
 mod fairness;
 mod limits;
 mod metrics;
+mod oversized;
 mod permissions;
 mod restore;
 mod sasl;

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 
-use zebu_server::config::{Listen, MetricNames};
+use zebu_server::config::{ConsoleNodes, Listen, MetricNames};
 use zebu_server::{Config, Server};
 use zebu_testkit::certificates::Authority;
-use zebu_testkit::client::{Op, Session};
+use zebu_testkit::client::{Acl, Op, Session};
 use zebu_testkit::socket::word;
+use zebu_testkit::wait::until;
 use zebu_tls::TlsSettings;
 
 use crate::tls::Tunnel;
@@ -201,4 +202,32 @@ fn server_runs_without_metrics_if_the_port_is_in_use() {
     let server = Server::start(config).unwrap();
     assert_eq!(server.metrics_address(), None);
     assert_eq!(word(server.client_address(), b"ruok"), "imok");
+}
+
+#[test]
+fn nodes_near_a_limit_have_their_path_as_a_label_if_strangers_may_see_it() {
+    for (nodes, open_path) in [(ConsoleNodes::All, "/open"), (ConsoleNodes::Off, "")] {
+        let running = exporter(|config| {
+            config.limits.jute_max_buffer_bytes = 1000;
+            config.admin.console_nodes = Some(nodes);
+        });
+        let mut client = Session::new(running.address, 30_000);
+        client.create("/open", &[0; 812]);
+        client.create("/secret", &[0; 712]);
+        let closed = [Acl::new(31, "digest", "somebody:else")];
+        client.must(&Op::set_acl("/secret", closed)).unwrap();
+        client.ask(&Op::create("/secret/new", [0; 2000]));
+        until("the scan", || {
+            running.metrics("/metrics").contains("\nzebu_near_limits 3\n")
+        });
+        let page = running.metrics("/metrics?name[]=zebu_near_limit_ratio");
+        assert!(
+            page.contains(&format!("{{kind=\"data\",path=\"{open_path}\"}} 0.9\n")),
+            "{page}"
+        );
+        assert!(
+            page.contains("{kind=\"request\",path=\"\"} 2.0") && !page.contains("secret"),
+            "{page}"
+        );
+    }
 }

@@ -178,6 +178,7 @@ impl Counters {
                     requests: Some(requests),
                     ..Rates::default()
                 },
+                watches: client.watches,
             })
         });
         activity.clients.extend(clients);

@@ -33,13 +33,15 @@ pub(super) enum Order {
     Requests,
     Reads,
     Writes,
+    /// Clients by their watches, and paths by all requests.
+    Watches,
 }
 
 impl Order {
     /// Returns the report with only the `limit` busiest paths and clients.
     pub(super) fn busiest(self, report: &Report, limit: usize) -> Report {
         let rate = |rates: &Rates| match self {
-            Self::Requests => rates.requests.unwrap_or(0.0),
+            Self::Requests | Self::Watches => rates.requests.unwrap_or(0.0),
             Self::Reads => rates.reads.unwrap_or(0.0),
             Self::Writes => rates.writes.unwrap_or(0.0),
         };
@@ -50,6 +52,11 @@ impl Order {
         report
             .clients
             .sort_by(|one, other| rate(&other.load.rates).total_cmp(&rate(&one.load.rates)));
+        if matches!(self, Self::Watches) {
+            report
+                .clients
+                .sort_by_key(|row| std::cmp::Reverse(row.load.watches.watches));
+        }
         report.paths.truncate(limit);
         report.clients.truncate(limit);
         report
@@ -60,6 +67,7 @@ impl Order {
             Self::Requests => "all requests",
             Self::Reads => "reads",
             Self::Writes => "writes",
+            Self::Watches => "watches",
         }
     }
 }
@@ -81,7 +89,7 @@ pub(super) fn text(report: &Report, width: usize) -> String {
             .iter()
             .map(|row| [rates(row.rates), shortened(&one_line(&row.path), room)]),
     );
-    let mut clients = vec![[RATES, "CLIENT", "SESSION", "SERVER"].map(str::to_owned)];
+    let mut clients = vec![[RATES, "CLIENT", "SESSION", "SERVER", "WATCHES"].map(str::to_owned)];
     clients.extend(report.clients.iter().map(|row| {
         let id = report
             .servers
@@ -94,6 +102,7 @@ pub(super) fn text(report: &Report, width: usize) -> String {
             one_line(&row.load.address),
             cell(row.load.session.as_ref()),
             server,
+            cell(row.load.watches.watches),
         ]
     }));
     let mut text = table(&servers);
@@ -175,6 +184,7 @@ pub(super) fn show(
                 KeyCode::Char('a') => order = Order::Requests,
                 KeyCode::Char('r') => order = Order::Reads,
                 KeyCode::Char('w') => order = Order::Writes,
+                KeyCode::Char('t') => order = Order::Watches,
                 _ => {}
             }
         }
@@ -194,7 +204,7 @@ fn draw(report: &Report, order: Order, limit: usize) -> io::Result<()> {
         usize::from(width),
     );
     let title = format!(
-        "zebu top  {time}  by {:14}a all  r reads  w writes  q quit",
+        "zebu top  {time}  by {:14}a all  r reads  w writes  t watches  q quit",
         order.name()
     );
     let mut shown = order.busiest(report, limit);

@@ -16,7 +16,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
 const HELP: &str = "Examples:
-  zebu top -s zk1:2181                      live; q ends it, and a, r and w change the order
+  zebu top -s zk1:2181                      live; q ends it, and a, r, w and t change the order
   zebu top -s zk1:2181 --sort writes --once
   zebu top -s zk1:2181 --json | jq '.paths[0]'
 

@@ -4,6 +4,7 @@
 //! locked, and the only writes go to an unnamed temporary file.
 
 mod certificates;
+mod culprits;
 mod directory;
 mod disk;
 mod finding;

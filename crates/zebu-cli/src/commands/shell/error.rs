@@ -365,7 +365,7 @@ fn hint(error: &ClientError, target: &Target) -> Option<String> {
         }
         ClientError::ConnectionLost(_) | ClientError::Timeout(_) => match target {
             Target::Write(path) | Target::Create(path) => Some(format!(
-                "the change may or may not have been made: check with stat {path}. A server also closes the connection if a request exceeds its jute.maxbuffer"
+                "the change may or may not have been made: check with stat {path}. A Java server also closes the connection if a request exceeds its jute.maxbuffer"
             )),
             Target::Session | Target::Read(_) => Some("try again".into()),
         },
@@ -399,6 +399,9 @@ fn hint_for_code(code: ErrorCode, target: &Target) -> Option<String> {
         ErrorCode::NoAuth => format!("getAcl {path} shows who has permission; addauth presents credentials"),
         ErrorCode::BadVersion => format!("stat {path} shows the current version; without -v the version is not checked"),
         ErrorCode::QuotaExceeded => format!("listquota on {path} or a node above it shows the limits"),
+        ErrorCode::BadArguments if matches!(target, Target::Write(_) | Target::Create(_)) => {
+            "if the request is large, it may exceed the server's jute.maxbuffer; nothing was changed".into()
+        }
         ErrorCode::NoWatcher => "watches belong to the session that set them".into(),
         ErrorCode::Unimplemented => {
             "the server does not support this: a ttl needs extendedTypesEnabled=true, reconfig an ensemble, some commands a newer release".into()

@@ -217,7 +217,9 @@ mod tests {
     #[test]
     fn times_that_programs_print_are_read() {
         for text in [
-            // The console, in browsers of several locales.
+            // The console, and browsers of several locales.
+            "2026-01-31 18:35:07 +05:30",
+            "2026-01-31 08:05:07 -05:00",
             "Jan 31, 2026, 2:05:07\u{202f}PM",
             "Jan 31, 2026 at 2:05:07 PM",
             "Jan 31, 2026, 2:05:07 p.m.",

@@ -1,10 +1,11 @@
 //! Handles requests that were held back for a long time because the server had too many requests in flight.
 
 use zebu_node::Answered;
-use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame};
-use zebu_proto::{ErrorCode, OpCode};
+use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame, RequestHeader};
+use zebu_proto::{ErrorCode, OpCode, Zxid};
 
 use super::{Flow, Handled, Turn};
+use crate::connection::outbox::Queue;
 use crate::telemetry::stats::{Reading, fine};
 
 const LOG_TARGET: &str = "zebu_server::requests::throttled";
@@ -57,37 +58,50 @@ impl Turn<'_> {
             return (0, Flow::Wait);
         }
         self.state.next_watch = LostWatchesPosition::default();
+        self.shared.stats.requests.throttled.add(1);
+        let zxid = self.shared.replica.read().tree().last_zxid();
+        let (xid, op) = (frame.xid, frame.op);
+        let mut queue = self.conn.outbox.lock();
+        self.count_refusal(&mut queue, RequestHeader { xid, op }, frame.bytes(), zxid, waited_ms);
+        queue
+            .rope
+            .reply(ReplyHeader::error(xid, zxid, ErrorCode::ThrottledOp), |_| {});
+        (frame.whole.len(), Flow::Read)
+    }
+
+    /// Adds a request of `bytes` that this thread answers with an error to the statistics.
+    pub(super) fn count_refusal(
+        &self,
+        queue: &mut Queue,
+        header: RequestHeader,
+        bytes: usize,
+        zxid: Zxid,
+        waited_ms: u64,
+    ) {
         let stats = &self.shared.stats;
-        stats.requests.throttled.add(1);
         stats.received.add(1);
         stats.sent.add(1);
-        let latency = if OpCode::is_client_write(frame.op) {
+        let latency = if OpCode::is_client_write(header.op) {
             &stats.update_latency
         } else {
             &stats.read_latency
         };
         latency.add(fine::from_ms(waited_ms), 1);
-        let zxid = self.shared.replica.read().tree().last_zxid();
-        let mut queue = self.conn.outbox.lock();
         queue.stats.received += 1;
         queue.stats.sent += 1;
         let answered = Answered {
-            op: frame.op,
+            op: header.op,
             is_refused: true,
-            xid: frame.xid,
+            xid: header.xid,
             zxid,
             received: self.now,
             received_ns: self.now_ns,
             taken: self.now,
-            bytes: frame.bytes(),
+            bytes,
         };
         queue
             .stats
             .answered(&answered, &Reading::of(waited_ms, 1), waited_ms, self.now);
-        queue
-            .rope
-            .reply(ReplyHeader::error(frame.xid, zxid, ErrorCode::ThrottledOp), |_| {});
-        (frame.whole.len(), Flow::Read)
     }
 }
 

@@ -26,7 +26,9 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
-use zebu_client::control::{Drain, GetActivity, GetConnections, GetSettings, GetState, MoveLeader, Request as _};
+use zebu_client::control::{
+    Drain, GetActivity, GetConnections, GetCulprits, GetSettings, GetState, MoveLeader, Request as _,
+};
 use zebu_config::Config;
 use zebu_http::StatusCode;
 use zebu_node::{Close, Connection as _, auth};
@@ -148,6 +150,9 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
                 Ok(traffic::answer_activity(shared, &ids, peer, &request))
             })
             .await;
+        }
+        GetCulprits::COMMAND => {
+            return describe(shared, move |shared| Ok(traffic::answer_culprits(shared, &ids, peer))).await;
         }
         GetConnections::COMMAND => {
             let request = Value::Object(arguments.0);

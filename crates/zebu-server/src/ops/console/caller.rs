@@ -13,10 +13,6 @@ use crate::base::java_text::Host;
 use crate::state::gate::{self, Closed, Visitor};
 use crate::state::shared::Shared;
 
-/// Headers that mark a request as proxied. Such a request never counts as local, because a proxy on this machine may be
-/// forwarding it for a remote user.
-const PROXY_FIELDS: [&str; 4] = ["forwarded", "x-forwarded-for", "x-real-ip", "via"];
-
 /// A visitor who may reach nodes. ACL checks treat the visitor like a ZooKeeper client with the same IP address,
 /// password and certificate.
 pub(super) struct Caller {
@@ -33,7 +29,7 @@ impl Caller {
     /// visitors who may not reach nodes.
     pub(super) async fn admit(shared: &Shared, request: &Request) -> Result<Self, Refusal> {
         let address = Host(request.peer.ip()).to_string();
-        let is_forwarded = PROXY_FIELDS.iter().any(|field| request.headers.contains_key(*field));
+        let is_forwarded = gate::is_forwarded(&request.headers);
         let mut ids = match is_forwarded {
             true => Vec::new(),
             false => vec![Id::new(access::IP, &address)],

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use serde_json::{Value, json};
-use zebu_client::control::Connection;
+use zebu_client::control::{Connection, Watches};
 use zebu_http::Request;
-use zebu_node::WatchCursor;
+use zebu_node::{WatchCounts, WatchCursor};
 
 use super::caller::Caller;
 use super::kept::{self, Kept};
@@ -62,6 +62,17 @@ pub(super) fn describe(shared: &Shared, conn: &Conn) -> Connection {
         latency_ms: Some(stats.latency.average()),
         outstanding: Some(conn.in_flight.load(Ordering::Relaxed)),
         ephemerals: Some(ephemerals),
+        watches: by_kind(shared.watches.0.lock().counts_of(conn.id)),
+    }
+}
+
+pub(super) const fn by_kind(counts: WatchCounts) -> Watches {
+    Watches {
+        watches: Some(counts.total()),
+        data_watches: Some(counts.data),
+        child_watches: Some(counts.children),
+        persistent_watches: Some(counts.persistent),
+        recursive_watches: Some(counts.recursive),
     }
 }
 

@@ -1,14 +1,16 @@
-//! Finds the largest subtrees.
+//! Finds the largest subtrees, and shows them with the longest lists and whatever is near a limit.
 
 use std::sync::Arc;
 
-use serde_json::json;
-use zebu_tree::Survey;
+use serde_json::{Value, json};
+use zebu_tree::{Measure, Survey};
 
 use super::caller::Caller;
 use super::kept::{self, Kept};
 use super::{Answer, Console, nodes};
+use crate::ops::culprits;
 use crate::state::shared::Shared;
+use crate::telemetry::slow::shortened;
 
 /// Number of subtrees to collect. More are collected than shown, because ACLs may hide some from the caller.
 const FOUND_MAX: usize = 100;
@@ -33,6 +35,7 @@ pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
     let Some(found) = kept::latest(shared, console, select, measure) else {
         return Ok(json!({ "subtrees": null }));
     };
+    let (lists, culprits) = (lists(shared, caller), culprits::report(shared, Some(&caller.ids)));
     let replica = nodes::serving(shared)?;
     let tree = replica.tree();
     let visible = found.iter().filter(|large| {
@@ -43,12 +46,31 @@ pub(super) fn largest(shared: &Arc<Shared>, console: &Arc<Console>, caller: &Cal
         .take(SHOWN_MAX)
         .map(|large| json!({ "path": large.path, "nodes": large.nodes, "bytes": large.bytes }))
         .collect();
-    Ok(json!({ "subtrees": subtrees }))
+    Ok(json!({ "subtrees": subtrees, "lists": lists, "culprits": culprits }))
+}
+
+/// Returns the nodes whose lists of children make the longest replies.
+fn lists(shared: &Shared, caller: &Caller) -> Vec<Value> {
+    let Some(scan) = culprits::latest(shared) else {
+        return Vec::new();
+    };
+    let visible = scan.highest[Measure::Children as usize]
+        .iter()
+        .filter_map(|(bytes, list)| {
+            let replica = shared.replica.read();
+            let tree = replica.tree();
+            let node = list
+                .node(tree)
+                .filter(|node| caller.may_read(node) && list.is_listed(tree, &caller.ids))?;
+            Some(json!({ "path": shortened(&list.path(tree)?), "children": node.children_count(), "bytes": bytes }))
+        });
+    visible.take(SHOWN_MAX).collect()
 }
 
 /// Measures the size of every subtree. Returns `None` if the tree is replaced during the scan, or if the server is
 /// stopping.
 fn measure(shared: &Shared) -> Option<Vec<Large>> {
+    culprits::refresh(shared);
     let (mut survey, generation) = {
         let replica = shared.replica.read();
         (Survey::new(replica.tree()), shared.replica.tree_generation())

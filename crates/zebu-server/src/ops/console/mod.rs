@@ -7,6 +7,7 @@
 //! |---|---|---|
 //! | `status`, `history` | members, the leader, current and recent counters | [`status`], [`members`], [`history`] |
 //! | `node`, `children` | one node; a page of its children | [`nodes`] |
+//! | `search` | nodes by a part of their name | [`search`] |
 //! | `largest`, `watches` | cached results of slow scans of the tree and the watches | [`largest`], [`clients`] |
 //! | `clients` | connections | [`clients`] |
 //! | `activity`, `session` | of all members: the busiest paths and clients; the connection of a session | [`everywhere`], [`traffic`] |
@@ -37,6 +38,7 @@ mod members;
 mod nodes;
 mod own_client;
 mod refusal;
+mod search;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -141,6 +143,7 @@ async fn read_or_change(shared: &Arc<Shared>, console: &Arc<Console>, document: 
         "user" => caller().await?.describe(),
         "node" => nodes::node(shared, &caller().await?, &request),
         "children" => nodes::children(shared, console, caller().await?, &request).await,
+        "search" => search::search(shared, console, caller().await?, &request).await,
         "largest" => largest::largest(shared, console, &caller().await?),
         "clients" => clients::clients(shared, console, &request).await,
         "activity" => everywhere::activity(shared, console, caller().await).await,

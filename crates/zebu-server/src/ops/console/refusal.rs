@@ -92,7 +92,7 @@ impl From<ErrorCode> for Refusal {
             ErrorCode::QuotaExceeded => (StatusCode::CONFLICT, "The change would exceed a quota."),
             ErrorCode::BadArguments => (
                 StatusCode::BAD_REQUEST,
-                "The name or another value is invalid. Names cannot be empty, `.`, `..`, or contain `/`.",
+                "The name or another value is invalid, or the data is too large (jute.maxbuffer). Names cannot be empty, `.`, `..`, or contain `/`.",
             ),
             ErrorCode::NotReadOnly => (
                 StatusCode::SERVICE_UNAVAILABLE,

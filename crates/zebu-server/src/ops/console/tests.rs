@@ -239,7 +239,7 @@ fn setting_closes_every_document_with_paths_and_no_other() {
         let trial = Trial::with_nodes(Some(nodes));
         *trial.server.shared.clients.open_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
         let statuses = |document| [ALICE, ALICE_ELSEWHERE, behind].map(|from| trial.read(from, document).0);
-        for document in ["node?path=/", "children?path=/", "largest", "watches"] {
+        for document in ["node?path=/", "children?path=/", "search?name=a", "largest", "watches"] {
             assert_eq!(statuses(document), expected, "{nodes:?} {document}");
         }
         for document in ["status", "history", "clients"] {
@@ -268,6 +268,49 @@ fn node_is_read_only_as_its_acl_permits() {
     assert_eq!(trial.read_prepared("largest", "subtrees"), Value::Array(Vec::new()));
     let (_, largest) = trial.read(ALICE, "largest");
     assert_eq!(largest["subtrees"][0]["path"], "/own/child");
+}
+
+#[test]
+fn search_and_largest_lists_show_only_what_the_caller_could_list() {
+    let trial = Trial::start();
+    trial.create("/Own-Käse&access=own", "");
+    trial.create(
+        "/Own-Käse/käse-with-a-name-that-makes-this-list-the-longest-of-all&access=open",
+        "",
+    );
+    let found = |from| trial.read(from, "search?name=KÄS").1["paths"].as_array().unwrap().len();
+    assert_eq!([NOBODY, ALICE].map(found), [1, 2]);
+    assert!(!trial.read_prepared("largest", "lists").to_string().contains("Own"));
+    let longest = &trial.read(ALICE, "largest").1["lists"][0];
+    assert_eq!(
+        (&longest["path"], &longest["children"]),
+        (&json!("/Own-Käse"), &json!(1))
+    );
+    assert_eq!(trial.read(NOBODY, "search?name=").0, 400);
+}
+
+#[test]
+fn node_whose_acl_was_missing_in_the_snapshot_is_named() {
+    let trial = Trial::start();
+    let shared = &trial.server.shared;
+    let mut loader = zebu_tree::Loader::new(shared.replica.read().tree().settings().clone());
+    for (path, acl_key) in [("", -1), ("/closed", 9)] {
+        let record = zebu_proto::snapshot::NodeRecord {
+            path: path.into(),
+            data: None,
+            acl_key,
+            stat: zebu_proto::StatPersisted::default(),
+        };
+        loader.node(&record).unwrap();
+    }
+    shared
+        .replica
+        .replace_tree(loader.finish(zebu_proto::Zxid::ZERO).unwrap());
+    let found = &trial.read_prepared("largest", "culprits")[0];
+    assert_eq!(
+        (&found["kind"], &found["path"]),
+        (&json!("missing_acl"), &json!("/closed"))
+    );
 }
 
 #[test]

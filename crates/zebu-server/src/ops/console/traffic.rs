@@ -9,11 +9,12 @@ use std::net::SocketAddr;
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
-use zebu_client::control::{Activity, ClientLoad, Connections, GetActivity, GetConnections, PathLoad, Rates};
-use zebu_proto::{Id, Perms, SessionId, path};
-use zebu_tree::Tree;
+use zebu_client::control::{Activity, ClientLoad, Connections, Culprits, GetActivity, GetConnections, PathLoad, Rates};
+use zebu_node::WatchCounts;
+use zebu_proto::{Id, SessionId, path};
 
 use super::{clients, nodes};
+use crate::ops::culprits;
 use crate::ops::words::connections;
 use crate::state::gate;
 use crate::state::shared::Shared;
@@ -21,6 +22,8 @@ use crate::telemetry::stats::{Load, Recent};
 
 /// Maximum number of paths, and of clients, in a report.
 const ROWS_MAX: usize = 100;
+/// Maximum number of further clients, which are shown for their watches.
+const WATCHERS_MAX: usize = 20;
 /// Number of children of one node that get their own rows. The others share the row `PARENT/*`.
 const SIBLINGS_MAX: usize = 10;
 const CLIENTS_HIDDEN: &str = "Other machines see clients only if 4lw.commands.whitelist has stat or cons.";
@@ -50,6 +53,14 @@ pub(crate) fn answer_connections(shared: &Shared, peer: SocketAddr, request: &Va
     let sessions = request.and_then(|request| request.sessions.iter().map(|id| session_id(id)).collect());
     let sessions = sessions.ok_or("sessions must be a list of ids such as 0x1f")?;
     Ok(json!(connections_of(shared, &sessions)))
+}
+
+/// Answers the request `culprits` on the client port.
+pub(crate) fn answer_culprits(shared: &Shared, ids: &[Id], peer: SocketAddr) -> Value {
+    let admitted = gate::admit_to_statistics(&shared.config, is_here(peer, false), ids);
+    culprits::refresh(shared);
+    let culprits = culprits::report(shared, admitted.ok().map(|()| ids));
+    json!(Culprits { culprits })
 }
 
 fn is_here(peer: SocketAddr, is_forwarded: bool) -> bool {
@@ -103,18 +114,49 @@ pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_cli
         path,
         rates: rates(load),
     });
-    let senders = ranked(recent.senders.clone()).into_iter().filter(|_| shows_clients);
-    let clients = senders.map(|((session, peer), load)| ClientLoad {
+    let senders = if shows_clients {
+        senders(shared, &recent)
+    } else {
+        Vec::new()
+    };
+    let clients = senders.into_iter().map(|((session, peer), load, watches)| ClientLoad {
         address: clients::address(peer),
         session: Some(session.to_string()),
         rates: rates(load),
+        watches: clients::by_kind(watches),
     });
     Activity {
         paths: paths.take(ROWS_MAX).collect(),
-        clients: clients.take(ROWS_MAX).collect(),
+        clients: clients.collect(),
         notes,
         rates: rates(recent.total),
     }
+}
+
+/// Returns the busiest clients, and then those with the most watches, which may well be idle.
+fn senders(shared: &Shared, recent: &Recent) -> Vec<((SessionId, SocketAddr), Load, WatchCounts)> {
+    let mut watching = HashMap::new();
+    connections::for_each(shared, |conn| {
+        let watches = shared.watches.0.lock().counts_of(conn.id);
+        if let Some(session) = conn.session_handle().filter(|_| watches.total() > 0) {
+            watching.insert((session.id(), conn.peer), watches);
+        }
+    });
+    let busiest = ranked(recent.senders.clone()).into_iter().take(ROWS_MAX);
+    let mut rows: Vec<_> = busiest
+        .map(|(sender, load)| (sender, load, watching.remove(&sender).unwrap_or_default()))
+        .collect();
+    let mut others = Vec::from_iter(watching);
+    others.sort_unstable_by_key(|(sender, watches)| (Reverse(watches.total()), *sender));
+    let others = others.into_iter().take(WATCHERS_MAX);
+    rows.extend(others.map(|(sender, watches)| {
+        (
+            sender,
+            recent.senders.get(&sender).copied().unwrap_or_default(),
+            watches,
+        )
+    }));
+    rows
 }
 
 /// Returns the rows for a reader with these identities, busiest first. No request is in two rows.
@@ -141,24 +183,11 @@ fn visible_paths(shared: &Shared, recent: &Recent, ids: &[Id]) -> Result<Vec<(St
     for (path, load) in rows {
         // The lock is taken for each path, so that writers do not wait for the whole list.
         let replica = nodes::serving(shared).map_err(|refusal| refusal.text.to_string())?;
-        if let Some(shown) = shown_as(replica.tree(), path, ids) {
+        if let Some(shown) = gate::shown_as(replica.tree(), path, ids) {
             *visible.entry(shown).or_default() += load;
         }
     }
     Ok(ranked(visible))
-}
-
-/// Returns `None` if the node or an ancestor may not be read. Hides the names below a missing node, because its ACL may
-/// have protected them a moment ago.
-fn shown_as(tree: &Tree, path: String, ids: &[Id]) -> Option<String> {
-    for end in path.match_indices('/').map(|(at, _)| at).chain([path.len()]) {
-        match tree.node(&path[..end]) {
-            Some(node) if !node.permits(Perms::READ, ids) => return None,
-            None if end < path.len() => return Some(format!("{}/*", &path[..end])),
-            _ => {}
-        }
-    }
-    Some(path)
 }
 
 fn ranked<K: Ord>(loads: impl IntoIterator<Item = (K, Load)>) -> Vec<(K, Load)> {

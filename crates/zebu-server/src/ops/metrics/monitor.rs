@@ -71,7 +71,7 @@ pub(crate) fn values(shared: &Shared) -> Vec<(String, Value)> {
             Source::Counter(read) => values.put(row.name, Number::from(read(&view)).into()),
             Source::Summary(read) => values.summary(row.name, &read(&view)),
             Source::Detailed(read) => values.detailed(row.name, &read(&view)),
-            Source::Histogram(_) | Source::Info(_) => {}
+            Source::Histogram(_) | Source::Info(_) | Source::GaugeByPath(_) => {}
             Source::DetailedBy(read) => {
                 for (label, figures) in read(&view) {
                     values.detailed(&by(&label, row.name), &figures);

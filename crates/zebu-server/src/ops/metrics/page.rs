@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt::{Display, Write};
 
 use zebu_config::MetricNames;
+use zebu_proto::Id;
 
 use super::table::{Metric, Number, Source, Unit};
 use super::view::{Figures, Histogram, SHARES, View};
@@ -20,6 +21,8 @@ pub(crate) struct Wanted {
     pub(crate) only: BTreeSet<String>,
     /// Whether to include process metrics. Some of them use the conventional JVM metric names.
     pub(crate) with_process: bool,
+    /// The collector's identities, if it may see paths.
+    pub(crate) reader: Option<Vec<Id>>,
 }
 
 /// A sample label, as a name and a value.
@@ -59,6 +62,14 @@ impl Page<'_> {
                 self.add(row.name, Kind::Gauge, &help, |samples| samples.put("", &labels, 1));
             }
             Source::GaugeBy(read) => self.numbers_by(row.name, Kind::Gauge, &help, &read(view)),
+            Source::GaugeByPath(read) => {
+                let numbers = read(view, self.wanted.reader.as_deref());
+                self.add(row.name, Kind::Gauge, &help, |samples| {
+                    for ([kind, path], number) in &numbers {
+                        samples.put("", &[("kind", kind), ("path", path)], number);
+                    }
+                });
+            }
             Source::Counter(read) => self.add(row.name, Kind::Counter, &help, |samples| {
                 samples.put("", &[], Number::from(read(view)));
             }),

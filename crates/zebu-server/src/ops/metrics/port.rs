@@ -20,6 +20,7 @@ use super::prometheus;
 use crate::base::listeners::bind;
 use crate::base::start_error::StartError;
 use crate::connection::admission::{Descriptors, User};
+use crate::state::gate::{self, Visitor};
 use crate::state::shared::Shared;
 use crate::telemetry::stats::COPY_INTERVAL;
 
@@ -150,6 +151,7 @@ impl Metrics {
             return Response::empty(StatusCode::METHOD_NOT_ALLOWED)
                 .with(header::ALLOW, HeaderValue::from_static("GET, HEAD, POST"));
         }
+        let reader = gate::admit_visitor(&self.shared, collector(&request)).await.ok();
         let metrics = &self.shared.config.metrics;
         let accepts = |name, what| accepts(&request.headers, name, what);
         let wanted = Wanted {
@@ -163,6 +165,7 @@ impl Metrics {
                 .map(|(_, value)| value.clone())
                 .collect(),
             with_process: metrics.process,
+            reader,
         };
         let content_type = if wanted.is_open { OPEN_METRICS } else { TEXT };
         let is_compressed = accepts(header::ACCEPT_ENCODING, "gzip");
@@ -194,6 +197,22 @@ impl Metrics {
                 "The server could not generate the page; its log has the reason.\n",
             ),
         }
+    }
+}
+
+/// Describes a collector as a visitor without identities: its labels reach everybody who can see a dashboard or an alert.
+fn collector(request: &Request) -> Visitor<'static> {
+    let host = request.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+    // Under any other name, a foreign web page could make a browser on this machine ask.
+    let names_this_machine =
+        host.is_some_and(|host| host.split(':').next() == Some("localhost") || host.parse::<SocketAddr>().is_ok());
+    let address = request.peer.ip();
+    Visitor {
+        address,
+        is_here: address.is_loopback() && names_this_machine && !gate::is_forwarded(&request.headers),
+        uses_tls: request.is_secure,
+        certificate: None,
+        ids: Vec::new(),
     }
 }
 

@@ -10,6 +10,7 @@ fn kind(row: &Metric) -> &'static str {
     match row.source {
         Source::Gauge(_) | Source::Info(_) => "gauge",
         Source::GaugeBy(_) => "gauge by `key`",
+        Source::GaugeByPath(_) => "gauge by `kind` and `path`",
         Source::Counter(_) => "counter",
         Source::CounterBy(_) => "counter by `key`",
         Source::Summary(_) => "summary",

@@ -301,7 +301,7 @@ impl SlowRequests {
 }
 
 /// Returns the name of an operation, such as `setData`.
-fn name_of(op: i32) -> String {
+pub(crate) fn name_of(op: i32) -> String {
     let Some(op) = OpCode::from_i32(op) else {
         return op.to_string();
     };
@@ -322,7 +322,7 @@ fn error_of(txn: &Txn) -> Option<String> {
     }
 }
 
-fn shortened(path: &str) -> String {
+pub(crate) fn shortened(path: &str) -> String {
     match path.char_indices().nth(PATH_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &path[..end]),
         None => path.to_owned(),

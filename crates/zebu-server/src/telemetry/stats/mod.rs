@@ -138,6 +138,9 @@ pub(crate) struct RequestCounts {
     pub(crate) unanswered: Counter,
     /// Number of large requests refused because there was not enough memory.
     pub(crate) large_rejected: Counter,
+    /// Numbers of requests and of replies above `jute.maxbuffer`.
+    pub(crate) oversized: Counter,
+    pub(crate) oversized_replies: Counter,
 }
 
 /// Transaction log metrics.
@@ -320,6 +323,8 @@ impl ServerStats {
             &requests.abandoned,
             &requests.unanswered,
             &requests.large_rejected,
+            &requests.oversized,
+            &requests.oversized_replies,
             &ensemble.lookings,
             &ensemble.diffs,
             &ensemble.snapshots,

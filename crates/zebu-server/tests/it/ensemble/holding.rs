@@ -1,5 +1,6 @@
 //! Tests connections that outlive a change of leader.
 
+use std::io::Write as _;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -9,6 +10,7 @@ use zebu_testkit::wait::until;
 
 use super::members::Members;
 use super::{code, exists};
+use crate::oversized::{BAD_ARGUMENTS, assert_order_holds};
 
 const LONG_MS: i32 = 60_000;
 
@@ -89,6 +91,36 @@ fn requests_wait_without_an_answer_until_the_quorum_is_back() {
     members.start_all();
     for client in &mut clients {
         assert_eq!(client.reply().unwrap().err, code::OK);
+    }
+}
+
+#[test]
+fn skipped_request_is_answered_in_its_place_on_every_member_and_after_a_hold() {
+    let mut members = Members::with_observers(3, 1, |config| config.hold_clients_ms = Some(30_000));
+    members.start_all();
+    members.leader();
+    for number in members.all() {
+        assert_order_holds(&mut members.client(number, LONG_MS), &format!("/{number}"));
+    }
+    let follower = members.follower();
+    let mut clients = [(); 2].map(|()| members.client(follower, LONG_MS));
+    let large = Op::set("/", vec![0; 1 << 20], -1);
+    let ops = [Op::create("/a", b""), large, Op::create("/a/b", b"")];
+    // The first client's large request is under way when the quorum is lost.
+    let frame = ops[1].frame(77);
+    clients[0].socket().write_all(&frame[..frame.len() - 1]).unwrap();
+    leave_alone(&mut members, follower);
+    clients[0].socket().write_all(&frame[frame.len() - 1..]).unwrap();
+    let xids = thread::scope(|scope| {
+        // A server that holds its clients does not read all that they send.
+        let sender = scope.spawn(|| clients[1].send_together(&ops));
+        members.start_all();
+        sender.join().unwrap()
+    });
+    let mut next = |client: usize| clients[client].reply().map(|reply| (reply.xid, reply.err));
+    assert_eq!(next(0), Some((77, BAD_ARGUMENTS)));
+    for expected in xids.into_iter().zip([code::OK, BAD_ARGUMENTS, code::OK]) {
+        assert_eq!(next(1), Some(expected));
     }
 }
 

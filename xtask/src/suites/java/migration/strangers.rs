@@ -35,6 +35,7 @@ pub(super) fn visit(ensemble: &Ensemble, leader: Product) -> Result<()> {
     session.must(&Op::create(ROOT, ""))?;
     session.close()?;
     ask_oddly(ensemble, leader)?;
+    ask_too_much(ensemble)?;
     write_by_left_connections(ensemble)
 }
 
@@ -85,6 +86,24 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let has_stayed = searches_for_a_leader(member.client())? == searches;
         ensure!(has_stayed, "a request cost {} its leader", member.name());
         witness.close()?;
+    }
+    Ok(())
+}
+
+/// Checks that a zebu member answers a request above `jute.maxbuffer` in its place between two writes, whoever leads.
+fn ask_too_much(ensemble: &Ensemble) -> Result<()> {
+    const BAD_ARGUMENTS: i32 = -8;
+    let small = Op::set(ROOT, "small", -1);
+    let ops = [small.clone(), Op::set(ROOT, vec![0; 1 << 20], -1), small];
+    for member in ensemble
+        .members()
+        .iter()
+        .filter(|member| member.program() == Product::Zebu)
+    {
+        let mut session = Session::open_within(member.client(), SESSION_MS, PATIENCE)?;
+        let errors: Vec<i32> = session.call_all(&ops)?.iter().map(|(reply, _)| reply.err).collect();
+        ensure!(errors == [0, BAD_ARGUMENTS, 0], "{} answers {errors:?}", member.name());
+        session.close()?;
     }
     Ok(())
 }

@@ -7,6 +7,8 @@
 //! Source: `ServerMetrics`, `ZooKeeperServer.registerMetrics`, `LeaderZooKeeperServer.registerMetrics`,
 //! `QuotaMetricsUtils`.
 
+use zebu_proto::Id;
+
 use super::view::{Figures, Histogram, View};
 use crate::state::shared::ServerRole;
 
@@ -86,6 +88,8 @@ pub(super) enum Source {
     GaugeBy(fn(&View<'_>) -> Vec<(String, Number)>),
     /// Texts, as the labels of a gauge that is always 1. They appear only on the Prometheus page.
     Info(fn(&View<'_>) -> Vec<(&'static str, String)>),
+    /// A gauge with the labels `kind` and `path`. It appears only on the Prometheus page, whose reader decides about paths.
+    GaugeByPath(fn(&View<'_>, Option<&[Id]>) -> Vec<([String; 2], Number)>),
     /// A number that only increases until `srst` resets it.
     Counter(fn(&View<'_>) -> u64),
     CounterBy(fn(&View<'_>) -> Vec<(String, Number)>),

@@ -1,13 +1,15 @@
 //! Metrics that Java ZooKeeper 3.9 does not have.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
-use zebu_proto::OpCode;
+use zebu_proto::{Id, OpCode};
 
 use super::Servers::{All, Leader};
-use super::Unit::{Bytes, Count, Ms, Seconds, Us};
+use super::Unit::{Bytes, Count, Ms, Seconds, Share, Us};
 use super::{Metric, Number, Source, counter, gauge, row, summary};
 use crate::base::{clock, java_text};
+use crate::ops::culprits;
 use crate::ops::metrics::conditions;
 use crate::ops::metrics::view::{Figures, Histogram, View};
 
@@ -162,6 +164,39 @@ pub(super) static ZEBU: &[Metric] = &[
         "1 if this server refuses new nodes or watches for lack of memory; otherwise 0",
         |view| Some(Number::from(u64::from(view.shared.memory.refuses()))),
     ),
+    counter(
+        "zebu_oversized_requests_total",
+        Count,
+        "Requests that were refused for their size (`jute.maxbuffer`)",
+        |view| view.stats.requests.oversized.get(),
+    ),
+    counter(
+        "zebu_oversized_replies_total",
+        Count,
+        "Replies above `jute.maxbuffer`, over which Java clients drop their connection",
+        |view| view.stats.requests.oversized_replies.get(),
+    ),
+    gauge(
+        "zebu_near_limits",
+        Count,
+        All,
+        "Number of the nodes, requests and replies that are near or above a limit, as `zebu doctor` names them",
+        |view| {
+            Some(
+                culprits::report(view.shared, None)
+                    .iter()
+                    .filter(|found| !found.is_note)
+                    .count()
+                    .into(),
+            )
+        },
+    ),
+    row(
+        "zebu_near_limit_ratio",
+        Share,
+        "For each of these, its size or number divided by the limit. The path is empty if the collector may not see it",
+        Source::GaugeByPath(near_limits),
+    ),
     Metric {
         servers: Leader,
         ..row(
@@ -264,6 +299,23 @@ pub(super) static ZEBU: &[Metric] = &[
         |view| Histogram::of_ms(&view.stats.txns.applied),
     ),
 ];
+
+fn near_limits(view: &View<'_>, reader: Option<&[Id]>) -> Vec<([String; 2], Number)> {
+    let mut ratios = BTreeMap::<_, f64>::new();
+    for found in culprits::report(view.shared, reader)
+        .into_iter()
+        .filter(|found| !found.is_note)
+    {
+        #[allow(clippy::cast_precision_loss, reason = "a ratio for people")]
+        let ratio = found.value as f64 / found.limit.max(1) as f64;
+        let highest = ratios.entry([found.kind, found.path.unwrap_or_default()]).or_default();
+        *highest = highest.max(ratio);
+    }
+    let numbers = ratios
+        .into_iter()
+        .map(|(labels, ratio)| (labels, Number::Decimal(ratio)));
+    numbers.collect()
+}
 
 fn queues(view: &View<'_>) -> Vec<(String, Number)> {
     let links = view.leader.links.lock();
