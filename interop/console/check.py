@@ -1,17 +1,20 @@
 """Uses the console as people do, in a headless Chromium.
 
 Arguments: the accessibility checker axe.min.js, and for each member of an ensemble its server id, the id of its process
-and the port of its admin server, as ID:PROCESS:PORT. The node /many has 10,000 children. The program kills the leader.
-Until then, a client of the leader owns the child of /lock, watches the children of /lock, and reads below /markup.
+and the port of its admin server, as ID:PROCESS:PORT. The node /many has 10,000 children, and /near has 900 kB.
+The program kills the leader. Until then, a client of the leader owns the child of /lock, watches the children of /lock,
+and reads below /markup.
 
 Prints one line for each check: `ok WHAT`, or `FAILED WHAT: WHY`.
 """
 
+import gzip
 import json
 import os
 import signal
 import sys
 import time
+import urllib.error
 import urllib.request
 
 from browser import Browser, Failure
@@ -36,6 +39,19 @@ class Server:
     def read(self, document):
         with urllib.request.urlopen(f"{self.page}data/{document}", timeout=5) as answer:
             return json.load(answer)
+
+    def create(self, path, data):
+        headers = {"Authorization": "digest alice:secret", "Content-Type": "application/octet-stream"}
+        request = urllib.request.Request(f"{self.page}data/node?path={path}&access=open", data, headers)
+        for _ in range(5):
+            try:
+                urllib.request.urlopen(request, timeout=20).close()
+                return
+            except urllib.error.HTTPError as error:
+                # A busy server answers 504 before it knows the outcome, and 409 if that attempt has succeeded.
+                if error.code == 409:
+                    return
+        raise Failure(f"{path} cannot be created")
 
 
 def expect(holds, why):
@@ -114,9 +130,66 @@ def shows_child_watches(browser, server, others):
     cells = "[...document.querySelector('.clients section:last-child tbody tr').cells].map((cell) => cell.textContent)"
     try:
         browser.wait("the watch is listed", f"{cells}.join() === '/lock,0,1'")
+        counts = "[...document.querySelectorAll('.clients td.watches')].map((cell) => cell.textContent)"
+        browser.wait("its client has it", f"{counts}.includes('1 (1 child)')")
     finally:
         browser.open(server.page)
         browser.wait("the page is ready", "document.querySelector('.members tbody tr')")
+
+
+def shows_the_watches_of_a_client(browser, _server, _others):
+    browser.run("location.hash = '#/activity'")
+    cells = "[...document.querySelectorAll('.activity td.watches')].map((cell) => cell.textContent)"
+    browser.wait("the watch on /lock is counted", f"{cells}.includes('1 (1 child)')")
+
+
+def finds_nodes_by_name(browser, _server, _others):
+    browser.run("location.hash = '#/nodes'")
+    browser.wait("there is a field", "document.querySelector('.side input')")
+    for text, note, count in [("child", "More than 100 ", 100), ("nowhere", "No name ", 0), ("LD-0499", "10 names ", 10)]:
+        browser.run("document.querySelector('.side input').focus(); document.activeElement.select()")
+        browser.type(text)
+        browser.press("Enter")
+        browser.wait(f"the search for {text} ends", f"document.querySelector('.found p').textContent.startsWith({json.dumps(note)})")
+        expect(browser.run("document.querySelectorAll('.found a').length") == count, f"not {count} links for {text}")
+    check_accessibility(browser)
+    browser.click(".found a")
+    browser.wait("the node is shown", "document.querySelector('.node h1').textContent === '/many/child-04990'")
+
+
+def shows_largest_lists_and_what_is_near_a_limit(browser, _server, _others):
+    browser.run("location.hash = '#/'")
+    cells = "[...document.querySelector('.lists tbody tr').cells].map((cell) => cell.textContent)"
+    browser.wait("the list is shown", f"{cells}.join(' ') === '/many 10,000 150 kB'")
+    row = "document.querySelector('.culprits:not([hidden]) tbody tr').textContent"
+    browser.wait("the large node is named", f"{row}.startsWith('/near') && {row}.includes('85 % of jute.maxbuffer')")
+
+
+def shows_times_with_their_zone(browser, server, _others):
+    created = server.read("node?path=/lock")["stat"]["ctime"] // 1000
+    for zone, name, hours in [("Asia/Kolkata", "+05:30", 5.5), ("America/Bogota", "-05:00", -5), ("UTC", "UTC", 0)]:
+        browser.send("Emulation.setTimezoneOverride", timezoneId=zone)
+        expected = time.strftime(f"%Y-%m-%d %H:%M:%S {name}", time.gmtime(created + hours * 3600))
+        for path in ["/markup", "/lock"]:
+            browser.run(f"location.hash = '#/nodes{path}'")
+            browser.wait("the node is shown", f"document.querySelector('.node h1').textContent === '{path}'")
+        browser.wait(f"the time is {expected}", f"document.querySelector('.stat').textContent.includes({json.dumps(expected)})")
+
+
+def unpacks_compressed_values(browser, server, _others):
+    noise = os.urandom(100_000).hex()
+    values = {
+        "json": (gzip.compress(b'{"a":1}'), "gzip: 7 B unpacked", '{"a":1}'),
+        "long": (gzip.compress(f"{noise}end".encode()), "gzip: 200 kB unpacked", f"{noise[-20:]}end"),
+        "binary": (gzip.compress(b"\0\1\2"), "gzip: 3 B unpacked", "00 01 02"),
+        "bomb": (gzip.compress((b"a line " * 100 + b"\n") * 30_000), "gzip: the first 1.0 MB unpacked", "a line"),
+        "damaged": (b"\x1f\x8b\x08" + b"\xff" * 20, "gzip: damaged", "1f 8b 08"),
+    }
+    for name, (value, size, text) in values.items():
+        server.create(f"/gzip-{name}", value)
+        browser.run(f"location.hash = '#/nodes/gzip-{name}'")
+        browser.wait(f"{name}: {size}", f"document.querySelector('.parts .detail').textContent.includes({json.dumps(size)})")
+        expect(browser.run(f"document.querySelector('.node pre').textContent.includes({json.dumps(text)})"), f"{name} is not shown")
 
 
 def refuses_changes_without_login(browser, _server, _others):
@@ -154,6 +227,8 @@ def creates_and_deletes_a_node(browser, _server, _others):
     browser.wait("it can be deleted", "document.querySelector('.node .actions:not([inert]) .danger')")
     browser.click(".node .actions .danger")
     browser.wait("there is a question", "document.querySelector('dialog[open] .danger')")
+    undo = "zebu history --from DATA_DIR /data/child"
+    expect(undo in browser.run("document.querySelector('dialog').textContent"), "the dialog does not say how to undo it")
     browser.click("dialog .danger")
     browser.wait("the parent is shown", "document.querySelector('.node h1').textContent === '/data'")
 
@@ -224,6 +299,11 @@ def main():
         shows_markup_as_text,
         shows_the_load_of_another_member,
         shows_the_owner_and_the_number_of_a_lock,
+        shows_the_watches_of_a_client,
+        finds_nodes_by_name,
+        shows_largest_lists_and_what_is_near_a_limit,
+        shows_times_with_their_zone,
+        unpacks_compressed_values,
         refuses_changes_without_login,
         changes_a_node_after_login,
         creates_and_deletes_a_node,

@@ -92,6 +92,7 @@ fn create_nodes(member: &zebu_testkit::ensemble::Member) -> Result<Session> {
         Op::create("/markup", ""),
         Op::create(format!("/markup/{MARKUP}"), MARKUP),
         Op::create("/many", ""),
+        Op::create("/near", vec![0; 900_000]),
         Op::create("/lock", ""),
         Op::create_as(format!("/lock/{}", "long-".repeat(20)), "", Mode::EphemeralSequential),
         Op::ChildrenAndWatch("/lock".to_owned()),

@@ -32,10 +32,12 @@ const FILES: &[(&str, &str, &str)] = &[
     file!("dialogs.js", SCRIPT),
     file!("dom.js", SCRIPT),
     file!("format.js", SCRIPT),
+    file!("gzip.js", SCRIPT),
     file!("links.js", SCRIPT),
     file!("node.js", SCRIPT),
     file!("nodes.js", SCRIPT),
     file!("overview.js", SCRIPT),
+    file!("search.js", SCRIPT),
     file!("server.js", SCRIPT),
     file!("tree.js", SCRIPT),
 ];

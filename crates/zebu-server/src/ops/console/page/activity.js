@@ -1,7 +1,7 @@
 // The busiest paths and clients of the whole ensemble.
 
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { figure, visible } from "./format.js";
+import { figure, visible, watchesOf } from "./format.js";
 import { nodeAddress, parentPath } from "./links.js";
 import { read } from "./server.js";
 
@@ -9,7 +9,13 @@ const REFRESH_MS = 1900;
 const ROWS_MAX = 20;
 const RATES = [{ title: "Reads/s", class: "count" }, { title: "Writes/s", class: "count" }];
 const PATHS = [{ title: "Path", class: "path" }, ...RATES];
-const CLIENTS = [{ title: "Client", class: "path" }, { title: "Session", class: "path wide" }, { title: "Server" }, ...RATES];
+const CLIENTS = [
+  { title: "Client", class: "path" },
+  { title: "Session", class: "path wide" },
+  { title: "Server" },
+  { title: "Watches", class: "count watches wide" },
+  ...RATES,
+];
 
 export class Activity {
   constructor() {
@@ -47,7 +53,7 @@ export class Activity {
     }
     this.paths.show([...paths.values()], ({ path }) => [{ key: path, make: () => [link(path)] }]);
     const clients = servers.flatMap(({ id, clients }) => (clients ?? []).map((client) => ({ ...client, id })));
-    this.clients.show(clients, ({ address, session, id }) => [visible(address), visible(session ?? ""), `${id ?? "this"}`]);
+    this.clients.show(clients, (client) => [visible(client.address), visible(client.session ?? ""), `${client.id ?? "this"}`, watchesOf(client)]);
   }
 }
 
@@ -63,7 +69,7 @@ function ranking(title, columns) {
     setAttribute(whole, "hidden", items.length === 0);
     setAttribute(empty, "hidden", items.length > 0);
     updateRows(body, columns, items.slice(0, ROWS_MAX), (item, row) => {
-      row.style.setProperty("--share", `${(100 * total(item)) / total(items[0])}%`);
+      row.style.setProperty("--share", `${(100 * total(item)) / (total(items[0]) || 1)}%`);
       return [...cells(item), figure(item.reads), figure(item.writes)];
     });
   };

@@ -1,7 +1,7 @@
 // The clients of this server, and the nodes that are watched most.
 
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { counted, duration, figure, number } from "./format.js";
+import { counted, duration, figure, number, watchesOf } from "./format.js";
 import { pathLink } from "./links.js";
 import { read } from "./server.js";
 
@@ -12,6 +12,7 @@ const CLIENTS = [
   { title: "Session", class: "path wide" },
   { title: "Connected for" },
   { title: "Requests", class: "count" },
+  { title: "Watches", class: "count watches" },
   { title: "Latency, ms", class: "count wide" },
   { title: "In flight", class: "count wide" },
   { title: "Ephemeral nodes", class: "count wide" },
@@ -72,6 +73,7 @@ export class Clients {
       client.session ?? "none yet",
       duration(client.connectedMs),
       number(client.requests),
+      watchesOf(client),
       figure(client.latencyMs),
       number(client.outstanding),
       number(client.ephemerals),

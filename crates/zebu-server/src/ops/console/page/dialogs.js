@@ -93,11 +93,20 @@ export async function askForDelete(path, stat) {
     await ask("Not empty", [element("p", {}, text)], "Understood", async () => true);
     return false;
   }
-  const question = [element("p", {}, "The node and its data are gone for all clients at once. Nothing brings them back."),
-    element("p", { class: "path" }, visible(path))];
+  const question = [element("p", {}, "The node and its data are gone for all clients at once."),
+    element("p", { class: "path" }, visible(path)), ...howToUndo(path, stat)];
   const remove = async () => {
     await change("DELETE", { path, version: stat.version });
     return true;
   };
   return (await ask("Delete this node?", question, "Delete", remove, "danger")) === true;
+}
+
+function howToUndo(path, stat) {
+  if (stat.kind === "ephemeral") return [element("p", {}, "You cannot undo this: only its client can create an ephemeral node again.")];
+  const word = /^[\w/.-]+$/.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
+  return [
+    element("p", {}, "To undo it, run this on a server's data directory before old logs are purged, or on a backup. It prints the zebu restore command that brings the node back."),
+    element("p", { class: "path" }, visible(`zebu history --from DATA_DIR ${word}`)),
+  ];
 }

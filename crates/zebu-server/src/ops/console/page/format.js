@@ -2,8 +2,6 @@
 
 const plain = new Intl.NumberFormat("en");
 const UNITS = ["B", "kB", "MB", "GB", "TB"];
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: "medium" });
-const date = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
 
 export const number = (value) => plain.format(value);
 
@@ -17,6 +15,13 @@ export function bytes(value) {
     unit += 1;
   }
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${UNITS[unit]}`;
+}
+
+/** The watches of a client, with their kinds: `5 (3 data, 2 child)`. Earlier releases of zebu tell none. */
+export function watchesOf(client) {
+  const kinds = ["data", "child", "persistent", "recursive"].filter((kind) => client[`${kind}Watches`] > 0);
+  if (kinds.length === 0) return `${client.watches ?? "–"}`;
+  return `${number(client.watches)} (${kinds.map((kind) => `${number(client[`${kind}Watches`])} ${kind}`).join(", ")})`;
 }
 
 /** A rate or a latency: three digits are enough. */
@@ -38,10 +43,19 @@ export function duration(ms) {
   return `${Math.floor(hours / 24)} days`;
 }
 
-export const timeOfDay = (ms) => clock.format(new Date(ms));
+/** The browser's local time with its zone, in a form that `zebu restore --time` takes: `2026-01-31 14:05:30 +01:00`. */
+function withZone(ms) {
+  const minutes = -Math.round(new Date(ms).getTimezoneOffset());
+  const local = new Date(ms + minutes * 60000).toJSON();
+  if (local === null) return `${ms} ms since 1970`;
+  const offset = new Date(Math.abs(minutes) * 60000).toJSON().slice(11, 16);
+  return `${local.slice(0, -5).replace("T", " ")} ${minutes === 0 ? "UTC" : `${minutes < 0 ? "-" : "+"}${offset}`}`;
+}
+
+export const timeOfDay = (ms) => withZone(ms).replace(/^\S+ /, "");
 
 /** A time as ZooKeeper stores it. Servers create their own nodes with the time 0. */
-export const moment = (ms) => (ms === 0 ? "at the first start" : date.format(new Date(ms)));
+export const moment = (ms) => (ms === 0 ? "at the first start" : withZone(ms));
 
 // Control characters, and characters that are invisible or change the order of the text around them.
 const HIDDEN = /[\u0000-\u001f\u007f-\u009f\u00ad\u061c\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;

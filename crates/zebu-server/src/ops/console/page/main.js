@@ -126,6 +126,8 @@ account.addEventListener("click", async () => {
   const user = currentUser();
   setText(account, user === null ? "Log in" : `Log out ${user}`);
   setText(spoken, user === null ? "Logged out" : `Logged in as ${user}`);
+  // What was found depends on the login.
+  pages.nodes.search.clear();
   pages.nodes.refresh();
 });
 

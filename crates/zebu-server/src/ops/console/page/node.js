@@ -3,6 +3,7 @@
 import { askForDelete, askForNode } from "./dialogs.js";
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
 import { bytes, counted, decodeText, duration, hexDump, moment, number, visible, visibleData } from "./format.js";
+import { isGzip, unpack } from "./gzip.js";
 import { nodeAddress, parentPath } from "./links.js";
 import { change, currentUser, read } from "./server.js";
 
@@ -19,7 +20,7 @@ const STAT = {
   children: ["Children", (stat) => number(stat.numChildren), ["pzxid", "cversion"]],
   lifetime: ["Stays", lifetime, []],
 };
-const FORMS = { text: "Text", json: "JSON", hex: "Bytes" };
+const FORMS = { text: "Text", json: "JSON", unpacked: "Unpacked", hex: "Bytes" };
 
 export class NodeView {
   /** `changed` is called after this page has changed the tree, with the path to show next. */
@@ -29,6 +30,9 @@ export class NodeView {
     this.node = null;
     /** The form that the user has chosen last, also for other nodes. */
     this.form = null;
+    /** Numbers the reads. Unpacking takes time, and an older answer must not replace a newer one. */
+    this.turns = 0;
+    this.shownTurn = 0;
     this.editor = null;
     /** Text that has not been saved yet, by path. It is there again when somebody comes back to the node. */
     this.drafts = new Map();
@@ -76,11 +80,20 @@ export class NodeView {
   async load() {
     const { path } = this;
     if (path === null) return;
+    const turn = (this.turns += 1);
     try {
       const node = await read("node", { path, bytes: this.bytesMax });
-      if (path !== this.path) return;
+      const isSame = this.node?.data === node.data && this.node.stat.dataLength === node.stat.dataLength;
+      const { raw, unpacked } = isSame ? this.node : await decode(node.data);
+      if (path !== this.path || turn < this.shownTurn) return;
+      if (unpacked && raw.length < node.stat.dataLength && this.bytesMax < SHOWN_BYTES_MAX) {
+        this.bytesMax = SHOWN_BYTES_MAX;
+        await this.load();
+        return;
+      }
+      this.shownTurn = turn;
       if (this.problem.dataset.of === "load") this.fail(null);
-      this.fill(node);
+      this.fill({ ...node, raw, unpacked });
     } catch (error) {
       const isPassing = error.status === 0 || error.code === "NotServing";
       if (path !== this.path || (isPassing && this.node !== null)) return;
@@ -100,9 +113,8 @@ export class NodeView {
   }
 
   fill(node) {
-    const isSame = this.node !== null && this.node.data === node.data && this.node.stat.dataLength === node.stat.dataLength;
-    const raw = isSame ? this.node.raw : Uint8Array.from(atob(node.data), (letter) => letter.charCodeAt(0));
-    this.node = { ...node, raw };
+    const isSame = this.node?.raw === node.raw;
+    this.node = node;
     setAttribute(this.body, "hidden", false);
     updateRows(this.acl.body, ACL, node.acl, (entry) => [
       entry.scheme === "world" ? "Everybody" : visible(`${entry.scheme}: ${entry.id}`),
@@ -145,21 +157,24 @@ export class NodeView {
   }
 
   fillData() {
-    const { raw, stat } = this.node;
+    const { raw, stat, unpacked } = this.node;
     const isCut = raw.length < stat.dataLength;
-    const text = decodeText(raw, isCut);
-    const json = text === null || isCut ? null : indented(text);
-    const possible = [text !== null && "text", json !== null && "json", raw.length > 0 && "hex"].filter(Boolean);
+    const content = unpacked?.raw.length > 0 ? unpacked : { raw, isCut };
+    const text = decodeText(content.raw, content.isCut || content.isDamaged);
+    const json = text === null || content.isCut ? null : indented(text);
+    const isBinary = text === null && content === unpacked;
+    const possible = [text !== null && "text", json !== null && "json", isBinary && "unpacked", raw.length > 0 && "hex"].filter(Boolean);
     const form = possible.includes(this.form) ? this.form : possible[0];
     this.forms.replaceChildren(...(possible.length < 2 ? [] : possible.map((name) => element("button", {
       type: "button", "aria-pressed": String(name === form), onclick: () => this.choose(name),
     }, FORMS[name]))));
-    setText(this.size, isCut ? `first ${bytes(raw.length)} of ${bytes(stat.dataLength)}` : bytes(stat.dataLength));
+    const size = isCut ? `first ${bytes(raw.length)} of ${bytes(stat.dataLength)}` : bytes(stat.dataLength);
+    setText(this.size, unpacked ? `${size}, gzip: ${unpackedSize(unpacked, isCut)}` : size);
     if (raw.length === 0) {
       this.dataBox.replaceChildren(element("p", { class: "empty" }, "No data"));
       return;
     }
-    const shown = { text: () => visibleData(text), json: () => visibleData(json), hex: () => hexDump(raw) };
+    const shown = { text: () => visibleData(text), json: () => visibleData(json), unpacked: () => hexDump(content.raw), hex: () => hexDump(raw) };
     setText(this.data, shown[form]());
     this.dataBox.replaceChildren(this.data);
     if (isCut) this.dataBox.append(this.more(raw.length, stat.dataLength));
@@ -259,6 +274,17 @@ export class NodeView {
     const isDeleted = await askForDelete(this.path, this.node.stat);
     if (isDeleted) this.changed(parentPath(this.path));
   }
+}
+
+/** Returns the bytes of a value in Base64 and, if they are compressed, what they contain. */
+async function decode(base64) {
+  const raw = Uint8Array.from(atob(base64), (letter) => letter.charCodeAt(0));
+  return { raw, unpacked: isGzip(raw) ? await unpack(raw, SHOWN_BYTES_MAX) : null };
+}
+
+function unpackedSize({ raw, isCut, isDamaged }, isInputCut) {
+  if (isCut || isInputCut) return `the first ${bytes(raw.length)} unpacked`;
+  return isDamaged ? `damaged after ${bytes(raw.length)}` : `${bytes(raw.length)} unpacked`;
 }
 
 /** The path as links to all nodes above. */

@@ -3,23 +3,31 @@
 import { element, setAttribute } from "./dom.js";
 import { nodeAddress } from "./links.js";
 import { NodeView } from "./node.js";
+import { Search } from "./search.js";
 import { Tree } from "./tree.js";
 
 export class Nodes {
   constructor() {
     this.tree = new Tree((path) => this.choose(path));
     this.node = new NodeView((path) => this.changed(path));
+    this.search = new Search();
     this.field = element("input", {
-      type: "search", class: "path", "aria-label": "Go to a path", placeholder: "Go to /path", autocomplete: "off", autocapitalize: "none", spellcheck: "false",
+      type: "search", class: "path", "aria-label": "Find a name, or go to a path", placeholder: "Find a name, or go to /path",
+      autocomplete: "off", autocapitalize: "none", spellcheck: "false", oninput: () => this.field.value === "" && this.search.clear(),
     });
     const go = (event) => {
       event.preventDefault();
+      if (/^[^/]+$/.test(this.field.value)) {
+        this.search.find(this.field.value);
+        return;
+      }
+      this.search.clear();
       const path = `/${this.field.value.split("/").filter(Boolean).join("/")}`;
       location.hash = nodeAddress(path);
     };
     this.element = element("div", { class: "nodes" },
       element("section", { class: "side", "aria-label": "All nodes" },
-        element("form", { role: "search", onsubmit: go }, this.field), this.tree.element),
+        element("form", { role: "search", onsubmit: go }, this.field), this.search.element, this.tree.element),
       this.node.element);
   }
 

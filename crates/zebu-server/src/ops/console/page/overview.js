@@ -16,6 +16,8 @@ const MEMBERS = [
   { title: "Version", class: "wide" },
 ];
 const LARGEST = [{ title: "Path", class: "path" }, { title: "Nodes", class: "count" }, { title: "Data", class: "count" }];
+const LISTS = [{ title: "Path", class: "path" }, { title: "Children", class: "count" }, { title: "Reply", class: "count" }];
+const CULPRITS = [{ title: "Path", class: "path" }, { title: "What is wrong, and what helps" }];
 const FIGURES = {
   sessions: ["Sessions", (status) => number(status.sessions + status.localSessions)],
   watches: ["Watches", (status) => number(status.watches)],
@@ -39,13 +41,20 @@ export class Overview {
     this.largest = table("Largest subtrees", LARGEST);
     this.largestNote = element("p", { class: "detail" }, "Being measured …");
     setAttribute(this.largest.whole, "hidden", true);
+    this.lists = table("Largest lists", LISTS);
+    this.listsSection = element("section", { class: "lists", hidden: true }, element("h2", {}, "Largest lists"),
+      element("p", { class: "detail" }, "The nodes whose children's names make the longest replies."), this.lists.whole);
+    this.culprits = table("Near or above a limit", CULPRITS);
+    this.culpritsSection = element("section", { class: "culprits", hidden: true }, element("h2", {}, "Near or above a limit"), this.culprits.whole);
     this.measured = 0;
     this.element = element("div", { class: "overview" },
       element("section", { class: "members" }, this.headline, this.detail, this.members.whole),
+      this.culpritsSection,
       element("section", { class: "charts", "aria-label": "Load of this server" }, this.rates.element, this.latencies.element),
       element("section", { "aria-label": "This server in numbers" }, element("dl", { class: "figures" }, figures)),
-      element("section", { class: "largest" },
-        element("h2", {}, "Where the data is"), this.largestNote, this.largest.whole));
+      element("div", { class: "largest" },
+        element("section", {}, element("h2", {}, "Where the data is"), this.largestNote, this.largest.whole),
+        this.listsSection));
   }
 
   /** Shows the latest status. `history` has all points of the curves. */
@@ -75,12 +84,14 @@ export class Overview {
   async measure() {
     this.measured = Date.now();
     try {
-      const { subtrees } = await read("largest");
+      const { subtrees, lists, culprits } = await read("largest");
       if (subtrees === null) {
         // The server has only begun to measure.
         this.measured = Date.now() - LARGEST_EVERY_MS + 1000;
         return;
       }
+      this.fillLists(lists);
+      this.fillCulprits(culprits);
       const most = Math.max(1, ...subtrees.map((subtree) => subtree.bytes));
       setText(this.largestNote, subtrees.length ? "The largest subtrees in which no single child has more than half of the data." : "No node that you can list has data.");
       setAttribute(this.largest.whole, "hidden", subtrees.length === 0);
@@ -95,7 +106,25 @@ export class Overview {
     } catch (error) {
       setAttribute(this.largest.whole, "hidden", true);
       setText(this.largestNote, error.message);
+      this.fillLists([]);
+      this.fillCulprits([]);
     }
+  }
+
+  fillLists(lists) {
+    setAttribute(this.listsSection, "hidden", lists.length === 0);
+    updateRows(this.lists.body, LISTS, lists, (list, row) => {
+      row.style.setProperty("--share", `${(100 * list.bytes) / lists[0].bytes}%`);
+      return [{ key: list.path, make: () => [pathLink(list.path)] }, number(list.children), bytes(list.bytes)];
+    });
+  }
+
+  fillCulprits(culprits) {
+    setAttribute(this.culpritsSection, "hidden", culprits.length === 0);
+    updateRows(this.culprits.body, CULPRITS, culprits, ({ path, isHidden, text, remedy }) => {
+      const unnamed = isHidden ? "hidden from you; see the log" : "no path";
+      return [{ key: path ?? unnamed, make: () => [path === null ? unnamed : pathLink(path)] }, `${sentence(text)} ${sentence(remedy)}`];
+    });
   }
 }
 
@@ -116,6 +145,8 @@ export function summary(status) {
   const headline = status.leader === null ? "A leader is at work" : `Server ${status.leader} leads`;
   return { headline, detail: `${all}.` };
 }
+
+const sentence = (text) => `${text[0].toUpperCase()}${text.slice(1)}.`;
 
 function name(member) {
   if (member.id === null) return "This server";
