@@ -120,6 +120,10 @@ impl Shared {
         Ok(read_text(&*self.disk, &self.snapshot_dir.join(IDENTITY_FILE))?.and_then(|text| parse(&text)))
     }
 
+    pub(crate) fn noted_ensemble(&self) -> Result<Option<EnsembleId>, StoreError> {
+        Ok(self.read_identity()?.map(|found| found.record.identity.id))
+    }
+
     fn write_identity(&self, written: &mut Option<Contents>, contents: Contents) -> Result<(), StoreError> {
         // After a failure, the file may have either record.
         *written = None;
@@ -129,7 +133,7 @@ impl Shared {
     }
 
     /// Returns whether no other software has followed a leader since a member that keeps the identity did.
-    fn was_last_to_follow(&self) -> Result<bool, StoreError> {
+    pub(crate) fn was_last_to_follow(&self) -> Result<bool, StoreError> {
         let text = read_text(&*self.disk, &self.snapshot_dir.join(EpochFile::Current.name()))?;
         Ok(text.is_some_and(|text| text.ends_with('\n')))
     }

@@ -267,7 +267,7 @@ impl Store {
 }
 
 impl Shared {
-    fn unlocked(disk: Arc<dyn Disk>, options: StoreOptions) -> Self {
+    pub(crate) fn unlocked(disk: Arc<dyn Disk>, options: StoreOptions) -> Self {
         Self {
             disk,
             snapshot_dir: options.data_dir.join(layout::VERSION_DIR),

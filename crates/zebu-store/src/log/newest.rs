@@ -26,6 +26,7 @@
 //!   has one.
 
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
@@ -254,6 +255,11 @@ impl Shared {
     /// may have told this server to truncate its log, which can delete the log file.
     pub(crate) fn noted_log(&self) -> Result<Option<Zxid>, StoreError> {
         Ok(self.valid_note()?.map(|note| note.first))
+    }
+
+    /// Like [`Shared::noted_log`], with the zxid that the file has reached.
+    pub(crate) fn noted_range(&self) -> Result<Option<RangeInclusive<Zxid>>, StoreError> {
+        Ok(self.valid_note()?.map(|note| note.first..=note.reaches))
     }
 
     fn valid_note(&self) -> Result<Option<ExpectedLog>, StoreError> {

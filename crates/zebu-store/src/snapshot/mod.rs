@@ -19,6 +19,7 @@ use crate::{Disk, RecoverySink, SinkError, SnapshotFile, StoreError};
 
 pub(crate) use reader::{Loaded, is_cut_short, load, looks_whole};
 pub use writer::SnapshotWriter;
+pub use xerial::Encoder as SnappyEncoder;
 
 /// The serialized string `/`, which follows each checksum in a snapshot. A checksum together with this string is called
 /// a seal.

@@ -79,8 +79,9 @@ impl<R: Read> Read for Decoder<R> {
 }
 
 /// Compresses a stream. The output is complete only after [`Encoder::finish`].
-pub(super) struct Encoder<W> {
-    pub(super) target: W,
+pub struct Encoder<W> {
+    /// Receives the complete blocks.
+    pub target: W,
     pending: Vec<u8>,
     encoder: snap::raw::Encoder,
     compressed: Vec<u8>,
@@ -95,7 +96,11 @@ impl<W> std::fmt::Debug for Encoder<W> {
 }
 
 impl<W: Write> Encoder<W> {
-    pub(super) fn new(mut target: W) -> io::Result<Self> {
+    /// Writes the header.
+    ///
+    /// # Errors
+    /// If `target` fails.
+    pub fn new(mut target: W) -> io::Result<Self> {
         target.write_all(&HEADER)?;
         Ok(Self {
             target,
@@ -105,7 +110,11 @@ impl<W: Write> Encoder<W> {
         })
     }
 
-    pub(super) fn finish(mut self) -> io::Result<W> {
+    /// Writes the last block.
+    ///
+    /// # Errors
+    /// If the target fails.
+    pub fn finish(mut self) -> io::Result<W> {
         self.flush_block()?;
         Ok(self.target)
     }
