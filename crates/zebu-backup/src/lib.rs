@@ -2,5 +2,6 @@
 
 pub mod archive;
 pub mod past;
+mod pipeline;
 pub mod save;
 pub mod verify;

@@ -25,13 +25,13 @@ pub enum ArchiveError {
         why: String,
         is_transient: bool,
     },
+    #[error("cannot keep a download in {}: {}; set TMPDIR to a folder with room for a snapshot and its logs", std::env::temp_dir().display(), .0)]
+    Temporary(io::Error),
     #[error("there is no backup in {0}")]
     NoBackup(Target),
     #[error("the backup in {0} is incomplete: its first snapshot was not finished; run `zebu backup save` again")]
     Unfinished(Target),
-    #[error(
-        "the backup in {0} is damaged: manifest.json is missing; restore from one of its part-* folders, which are data directories, and save to a new target"
-    )]
+    #[error("the backup in {0} is damaged: manifest.json is missing; save to a new target")]
     NoManifest(Target),
     #[error("{place} is damaged: {why}")]
     Damaged { place: String, why: String },
@@ -54,6 +54,25 @@ impl ArchiveError {
         }
     }
 
+    /// Returns whether data is lost or wrong. Other errors say nothing about the backup: it only cannot be used from here,
+    /// or now.
+    pub fn is_damage(&self) -> bool {
+        use io::ErrorKind::{IsADirectory, NotADirectory, NotFound};
+        const BAD_SECTOR: i32 = 5;
+        match self {
+            Self::Damaged { .. } | Self::NoManifest(_) => true,
+            Self::Io {
+                action: "read" | "list",
+                source,
+                ..
+            } => {
+                matches!(source.kind(), NotFound | IsADirectory | NotADirectory)
+                    || source.raw_os_error() == Some(BAD_SECTOR)
+            }
+            _ => false,
+        }
+    }
+
     /// Returns whether the store was unreachable or overloaded, which needs no change of settings.
     pub const fn is_transient(&self) -> bool {
         matches!(self, Self::Store { is_transient: true, .. })
@@ -65,7 +84,9 @@ fn remedy(error: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
             "; the volume is full: free space, or keep less (--keep)"
         }
-        io::ErrorKind::PermissionDenied => "; only the owner of a backup can use it",
+        io::ErrorKind::PermissionDenied => {
+            "; only the owner of a backup can use it: run as that user, or give all its files to one user (chown -R)"
+        }
         _ => "",
     }
 }

@@ -2,10 +2,11 @@
 
 use std::fs::{self, DirBuilder, DirEntry, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, lchown};
 use std::path::{Path, PathBuf};
 
 use super::ArchiveError;
+use super::manifest::MANIFEST;
 use super::objects::{Entry, Objects, SMALL_BYTES_MAX, Stored, Version};
 
 /// Name of the file that is being written. No server reads it.
@@ -16,12 +17,25 @@ const UNSYNCED_BYTES_MAX: usize = 16 << 20;
 pub(super) struct Folder(pub(super) PathBuf);
 
 impl Folder {
+    /// Gives what root has created to the owner of the backup, who must be able to continue it.
+    pub(super) fn give_to_owner(&self, path: &Path) {
+        let is_roots = path.symlink_metadata().is_ok_and(|created| created.uid() == 0);
+        let mut owners = [self.0.join(MANIFEST), self.0.clone()]
+            .into_iter()
+            .flat_map(fs::metadata);
+        if let Some(owner) = owners.find(|owner| is_roots && owner.uid() != 0) {
+            // A root without that right still saves the data, which matters more.
+            let _ = lchown(path, Some(owner.uid()), Some(owner.gid()));
+        }
+    }
+
     fn write_whole(&self, key: &str, pieces: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<(), ArchiveError> {
         let path = self.0.join(key);
         let temporary = path.with_file_name(UNFINISHED);
         let write = || {
             unless_missing(fs::remove_file(&temporary))?;
             let mut file = private().create_new(true).open(&temporary)?;
+            self.give_to_owner(&temporary);
             let mut unsynced = 0;
             for piece in pieces {
                 file.write_all(piece.as_ref())?;
@@ -54,9 +68,10 @@ impl Objects for Folder {
         }))
     }
 
-    fn copy(&self, key: &str, to: &Path, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
+    fn copy(&self, key: &str, mut to: &File, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
         let path = self.0.join(key);
-        fs::copy(&path, to)
+        File::open(&path)
+            .and_then(|mut file| io::copy(&mut file, &mut to))
             .map(progress)
             .map_err(ArchiveError::io("copy", &path))
     }
@@ -66,7 +81,11 @@ impl Objects for Folder {
     }
 
     fn write_pieces(&self, key: &str, pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ArchiveError> {
-        create(parent(&self.0.join(key)))?;
+        let path = self.0.join(key);
+        create(parent(&path))?;
+        for folder in parent(&path).ancestors().take_while(|folder| *folder != self.0) {
+            self.give_to_owner(folder);
+        }
         self.write_whole(key, pieces)
     }
 

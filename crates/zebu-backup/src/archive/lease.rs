@@ -76,6 +76,7 @@ fn lock(root: &Path, holder: &Holder) -> Result<Option<Lease>, ArchiveError> {
     let path = root.join(LEASE);
     let failed = ArchiveError::io("lock", &path);
     let mut file = folder::private().open(&path).map_err(&failed)?;
+    folder::Folder(root.into()).give_to_owner(&path);
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => return Ok(None),

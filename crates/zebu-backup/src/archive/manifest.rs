@@ -3,11 +3,17 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zebu_proto::Zxid;
+use zebu_proto::quorum::{EnsembleId, EnsembleIdentity, Firmness};
 
 use super::{ArchiveError, Target};
 
 pub(super) const MANIFEST: &str = "manifest.json";
-const FORMAT: u64 = 1;
+/// Format 1 lacks the fields that have a default here.
+const FORMAT: u64 = 2;
+/// Clocks that differ by no more than this are taken to agree.
+pub(crate) const SKEW_MS_MAX: i64 = 5000;
+/// Most entries in [`Part::leaps`].
+const LEAPS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Manifest {
@@ -15,23 +21,32 @@ pub(super) struct Manifest {
     pub(super) writer: u32,
     pub(super) origin: Origin,
     pub(super) last_txn: Option<LastTxn>,
+    /// Whether a backup has followed the servers. A single copy then leaves no gap either.
+    #[serde(default)]
+    pub(super) is_followed: bool,
     pub(super) parts: Vec<Part>,
 }
 
 impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let backup = json!(self);
+        let mut backup = json!(self);
+        // The checksum covers this copy, which tells a changed digit from a later format.
+        backup["format"] = FORMAT.into();
         let file = json!({ "format": FORMAT, "crc32": crc32(&backup), "backup": backup });
         format!("{file}\n").into_bytes()
     }
 
     pub(super) fn decode(bytes: &[u8], target: &Target) -> Result<Self, ArchiveError> {
-        let damaged = |why: &dyn std::fmt::Display| {
-            target.damaged(MANIFEST, format!("{why}; restore from one of the part-* folders, which are data directories, and save to a new target"))
-        };
+        let damaged = |why: &dyn std::fmt::Display| target.damaged(MANIFEST, format!("{why}; save to a new target"));
         let file: Value = serde_json::from_slice(bytes).map_err(|error| damaged(&error))?;
+        let is_whole = file["crc32"] == crc32(&file["backup"]);
         match file["format"].as_u64() {
-            Some(FORMAT) if file["crc32"] == crc32(&file["backup"]) => {}
+            Some(1..=FORMAT) if is_whole => {}
+            Some(format) if is_whole && file["backup"]["format"] != format => {
+                return Err(damaged(&format!(
+                    "it claims format {format}, but no newer zebu has written it"
+                )));
+            }
             Some(format) if format > FORMAT => {
                 return Err(ArchiveError::Format {
                     target: target.clone(),
@@ -48,6 +63,23 @@ impl Manifest {
             .then_some(manifest)
             .ok_or_else(|| damaged(&"the names or zxids of its parts are invalid"))
     }
+
+    pub(super) fn next_number(&self) -> u32 {
+        let newest = self.parts.last().and_then(|part| Part::number_of(&part.name));
+        newest.unwrap_or(0).saturating_add(1)
+    }
+
+    /// Checks that this is not an older copy of the manifest. `names` were at the top before the manifest was read.
+    pub(super) fn check_is_newest(&self, names: &[String], target: &Target) -> Result<(), ArchiveError> {
+        // A killed writer leaves at most the next number behind.
+        match names
+            .iter()
+            .find(|name| Part::number_of(name) > Some(self.next_number()))
+        {
+            Some(name) => Err(target.damaged(MANIFEST, format!("it is older than {name}; save to a new target"))),
+            None => Ok(()),
+        }
+    }
 }
 
 fn crc32(value: &Value) -> u32 {
@@ -56,10 +88,10 @@ fn crc32(value: &Value) -> u32 {
     crc32fast::hash(value.to_string().as_bytes())
 }
 
-/// A snapshot, and the committed transactions that follow it without a gap.
+/// A state, and the committed transactions that follow it without a gap.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Part {
-    /// The folder, `part-<number>-<writer>`. It is a data directory.
+    /// The folder, `part-<number>-<writer>`. With its snapshot, it is a data directory.
     pub name: String,
     /// The state in the snapshot, which is never fuzzy.
     pub first: Mark,
@@ -71,15 +103,67 @@ pub struct Part {
     pub continues: bool,
     /// Number of nodes in the snapshot.
     pub nodes: u64,
-    pub(super) snapshot: Checksum,
+    /// `None` after the snapshot was thinned out. The parts before then lead to `first`.
+    pub(super) snapshot: Option<Checksum>,
+    #[serde(default)]
+    pub(super) is_compressed: bool,
     /// Covers all log files, one after the other.
     pub(super) log: Checksum,
+    /// Where the leader's clock and the backup's have disagreed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) leaps: Vec<Leap>,
+}
+
+/// Transactions in a row whose times were ahead of the backup's clock by the same amount, which may be negative.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct Leap {
+    #[serde(with = "hex")]
+    first: Zxid,
+    #[serde(with = "hex")]
+    last: Zxid,
+    ahead_ms: i64,
 }
 
 impl Part {
     /// Returns the size of the snapshot and the logs.
     pub const fn bytes(&self) -> u64 {
-        self.snapshot.bytes.saturating_add(self.log.bytes)
+        self.snapshot_bytes().saturating_add(self.log.bytes)
+    }
+
+    /// Returns whether the part can be loaded without those before it.
+    pub const fn has_snapshot(&self) -> bool {
+        self.snapshot.is_some()
+    }
+
+    pub(crate) const fn snapshot_bytes(&self) -> u64 {
+        match self.snapshot {
+            Some(snapshot) => snapshot.bytes,
+            None => 0,
+        }
+    }
+
+    pub(crate) const fn log_bytes(&self) -> u64 {
+        self.log.bytes
+    }
+
+    /// Returns by how much the time of a transaction was ahead of the backup's clock, if that was noticeable.
+    pub(crate) fn ahead_ms(&self, zxid: Zxid) -> i64 {
+        let leap = self.leaps.iter().find(|leap| (leap.first..=leap.last).contains(&zxid));
+        leap.map_or(0, |leap| leap.ahead_ms)
+    }
+
+    /// Notes that the time of the last transaction is `ahead_ms` after the backup's clock.
+    pub(super) fn note_leap(&mut self, ahead_ms: i64) {
+        let (zxid, has_room) = (self.last.zxid, self.leaps.len() < LEAPS_MAX);
+        match self.leaps.last_mut() {
+            Some(leap) if leap.last.next() == zxid && leap.ahead_ms.abs_diff(ahead_ms) < 1000 => leap.last = zxid,
+            _ if has_room => self.leaps.push(Leap {
+                first: zxid,
+                last: zxid,
+                ahead_ms,
+            }),
+            _ => {}
+        }
     }
 
     pub(super) fn name_for(number: u32, writer: u32) -> String {
@@ -87,22 +171,27 @@ impl Part {
     }
 
     /// Returns the number in a part's name, or `None` for any other name.
-    pub(super) fn number_of(name: &str) -> Option<u32> {
+    pub(crate) fn number_of(name: &str) -> Option<u32> {
         let (number, writer) = name.strip_prefix("part-")?.split_once('-')?;
         let number = number.parse().ok()?;
         (name == Self::name_for(number, u32::from_str_radix(writer, 16).ok()?)).then_some(number)
     }
 
-    pub(super) fn folder(&self) -> String {
-        format!("{}/version-2", self.name)
+    pub(super) fn folder_of(name: &str) -> String {
+        format!("{name}/version-2")
+    }
+
+    pub(super) fn snapshot_name(&self) -> String {
+        let suffix = if self.is_compressed { ".snappy" } else { "" };
+        format!("snapshot.{:x}{suffix}", self.first.zxid.0)
     }
 
     pub(super) fn snapshot_key(&self) -> String {
-        format!("{}/snapshot.{:x}", self.folder(), self.first.zxid.0)
+        format!("{}/{}", Self::folder_of(&self.name), self.snapshot_name())
     }
 
     pub(super) fn log_key(&self, first: Zxid) -> String {
-        format!("{}/log.{:x}", self.folder(), first.0)
+        format!("{}/log.{:x}", Self::folder_of(&self.name), first.0)
     }
 }
 
@@ -167,8 +256,38 @@ pub(crate) struct Origin {
     pub(crate) servers: Vec<String>,
     /// The data directory of a standalone server.
     pub(crate) data_dir: Option<String>,
+    /// The machine of a standalone server.
+    #[serde(default)]
+    pub(crate) host: Option<String>,
+    /// What a zebu leader has last said about its ensemble.
+    #[serde(default)]
+    pub(crate) ensemble: Option<Identity>,
     /// Some children of the root in the newest state.
     pub(crate) witnesses: Vec<Witness>,
+}
+
+/// An [`EnsembleIdentity`] in the manifest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Identity {
+    id: u64,
+    pub(crate) is_firm: bool,
+    pub(crate) is_founded: bool,
+}
+
+impl Identity {
+    pub(crate) const fn id(self) -> EnsembleId {
+        EnsembleId(self.id)
+    }
+}
+
+impl From<EnsembleIdentity> for Identity {
+    fn from(identity: EnsembleIdentity) -> Self {
+        Self {
+            id: identity.id.0,
+            is_firm: identity.is_firm(),
+            is_founded: identity.firmness == Firmness::Founded,
+        }
+    }
 }
 
 /// The creation of a node. No two histories create a node with the same zxid in the same millisecond.

@@ -1,6 +1,6 @@
 //! What a backup needs from a folder or a bucket.
 
-use std::path::Path;
+use std::fs::File;
 
 use super::ArchiveError;
 
@@ -9,8 +9,8 @@ pub(super) trait Objects: Send + Sync {
     /// Reads a small file. Returns `None` if it does not exist.
     fn read(&self, key: &str) -> Result<Option<Stored>, ArchiveError>;
 
-    /// Copies a file of any size to the local disk.
-    fn copy(&self, key: &str, to: &Path, progress: &dyn Fn(u64)) -> Result<(), ArchiveError>;
+    /// Copies a file of any size into an empty temporary file.
+    fn copy(&self, key: &str, to: &File, progress: &dyn Fn(u64)) -> Result<(), ArchiveError>;
 
     /// Writes a small file durably. Returns `None` if the store refuses because of `expected`. A store may also ignore
     /// that condition.

@@ -7,8 +7,9 @@ use zebu_tree::Tree;
 
 use super::lease::{LEASE, Lease};
 use super::manifest::{Checksum, MANIFEST, Manifest};
-use super::objects::{Objects, Version};
-use super::{ArchiveError, LastTxn, Mark, Origin, Part, Target, formats};
+use super::objects::{Objects, Stored, Version};
+use super::{Archive, ArchiveError, LastTxn, Mark, Origin, Part, SKEW_MS_MAX, Target, formats};
+use crate::pipeline;
 
 /// A bucket cannot append, so each commit writes the newest log file again. The next file begins when these writes add
 /// up to this many bytes. With a commit a second, that is every five minutes at 200 bytes a second, and every four
@@ -21,10 +22,13 @@ const PART_LOG_BYTES: u64 = 256 << 20;
 pub(crate) struct Writer {
     target: Target,
     objects: Arc<dyn Objects>,
-    lease: Lease,
+    /// `None` while a full bucket refuses it.
+    lease: Option<Lease>,
     /// The manifest in the target, and its version.
     stored: Manifest,
     version: Version,
+    /// Checksum of the manifest that this process has found.
+    found_crc32: u32,
     /// The manifest that the next commit writes.
     next: Manifest,
     /// Whether this process began the newest part. Only then may it append.
@@ -43,25 +47,53 @@ struct OpenLog {
 }
 
 impl Writer {
-    /// Takes over a target that is empty or has a backup.
-    pub(crate) fn open(target: &Target) -> Result<Self, ArchiveError> {
-        let objects = target.objects()?;
+    /// Takes over a target that is empty or has a backup. The caller will remove the parts that end before `keep_ms`.
+    pub(crate) fn open(target: &Target, keep_ms: i64) -> Result<Self, ArchiveError> {
+        Self::with_objects(target, target.objects()?, keep_ms)
+    }
+
+    pub(super) fn with_objects(target: &Target, objects: Arc<dyn Objects>, keep_ms: i64) -> Result<Self, ArchiveError> {
         // Look before taking the lease, so that no file is left in a wrong place.
-        read_manifest(target, &*objects)?;
+        let (before, _) = read_manifest(target, &*objects)?;
         let writer = fastrand::u32(..);
-        let lease = Lease::take(target, &objects, writer)?;
-        let (mut stored, version) = read_manifest(target, &*objects)?;
+        let lease = match Lease::take(target, &objects, writer) {
+            // Stores have no common answer for "full". If this one is, it accepts the lease after the removal.
+            Err(ArchiveError::Store { .. }) if count_expired(&before.parts, keep_ms) > 0 => None,
+            lease => Some(lease?),
+        };
+        let (mut stored, found) = read_manifest(target, &*objects)?;
         stored.writer = writer;
+        stored.is_followed |= stored.last_txn.is_some();
         Ok(Self {
             target: target.clone(),
             objects,
             lease,
             next: stored.clone(),
             stored,
-            version,
+            found_crc32: crc32fast::hash(&found.bytes),
+            version: found.version,
             has_part: false,
             log: None,
         })
+    }
+
+    /// Returns whether the target has accepted a write.
+    pub(crate) const fn has_lease(&self) -> bool {
+        self.lease.is_some()
+    }
+
+    /// Returns what is committed, for reading.
+    pub(crate) fn archive(&self) -> Archive {
+        Archive {
+            target: self.target.clone(),
+            objects: self.objects.clone(),
+            manifest: self.stored.clone(),
+        }
+    }
+
+    /// Whether a backup has followed the servers into this target.
+    pub(crate) const fn is_followed(&mut self) -> &mut bool {
+        &mut self.next.is_followed
     }
 
     /// Returns the parts, including what is not committed yet.
@@ -69,7 +101,11 @@ impl Writer {
         &self.next.parts
     }
 
-    pub(crate) const fn origin(&mut self) -> &mut Origin {
+    pub(crate) const fn origin(&self) -> &Origin {
+        &self.next.origin
+    }
+
+    pub(crate) const fn origin_mut(&mut self) -> &mut Origin {
         &mut self.next.origin
     }
 
@@ -79,7 +115,7 @@ impl Writer {
 
     /// Returns whether [`Writer::begin_part`] must come before the next [`Writer::append`].
     pub(crate) fn needs_part(&self) -> bool {
-        let is_full = |part: &Part| part.log.bytes > part.snapshot.bytes.max(PART_LOG_BYTES);
+        let is_full = |part: &Part| part.log.bytes > part.snapshot_bytes().max(PART_LOG_BYTES);
         !self.has_part || self.parts().last().is_some_and(is_full)
     }
 
@@ -108,26 +144,29 @@ impl Writer {
             ..first
         };
         let mut part = Part {
-            name: Part::name_for(newest_number(&self.next).saturating_add(1), self.next.writer),
+            name: Part::name_for(self.next.next_number(), self.next.writer),
             first,
             last: first,
-            until_ms: time_ms.max(first.time_ms),
+            until_ms: first.time_ms,
             continues: same.is_some(),
             nodes: tree.node_count() as u64,
-            snapshot: Checksum::default(),
+            snapshot: None,
+            is_compressed: true,
             log: Checksum::default(),
+            leaps: Vec::new(),
         };
-        let key = part.snapshot_key();
-        self.objects.write_pieces(
-            &key,
-            &mut formats::snapshot(tree).inspect(|piece| {
-                part.snapshot.add(piece);
+        let (key, snapshot) = (part.snapshot_key(), part.snapshot.insert(Checksum::default()));
+        pipeline::run(formats::snapshot(tree), |pieces| {
+            let mut pieces = formats::compressed(pieces).inspect(|piece| {
+                snapshot.add(piece);
                 progress(piece.len() as u64);
-            }),
-        )?;
+            });
+            self.objects.write_pieces(&key, &mut pieces)
+        })?;
         self.next.last_txn.take_if(|_| !part.continues);
         self.next.parts.push(part);
         (self.has_part, self.log) = (true, None);
+        self.confirm(time_ms);
         Ok(())
     }
 
@@ -155,13 +194,22 @@ impl Writer {
         part.log.add(&log.content[start..]);
         part.last = mark;
         self.next.last_txn = Some(identity);
-        self.confirm(mark.time_ms);
     }
 
-    /// Records that the newest state was still current at `time_ms`.
-    pub(crate) fn confirm(&mut self, time_ms: i64) {
+    /// Records that the time of the last transaction is `ahead_ms` after the backup's clock.
+    pub(crate) fn note_leap(&mut self, ahead_ms: i64) {
         if let Some(part) = self.next.parts.last_mut() {
-            part.until_ms = part.until_ms.max(time_ms);
+            part.note_leap(ahead_ms);
+        }
+    }
+
+    /// Records that the newest state was still current at `time_ms`. A much later time from before was that of a wrong
+    /// clock.
+    pub(crate) fn confirm(&mut self, time_ms: i64) {
+        if let Some(part) = self.next.parts.last_mut()
+            && !(0..=SKEW_MS_MAX).contains(&part.until_ms.saturating_sub(time_ms))
+        {
+            part.until_ms = time_ms;
         }
     }
 
@@ -173,9 +221,9 @@ impl Writer {
                 .objects
                 .replace(&log.key, &log.content, &mut log.version, &|_| true)?
             {
-                return Err(self
-                    .target
-                    .damaged(&log.key, "it was removed while it was being written"));
+                // The next attempt writes the whole file again.
+                log.version = Version::Absent;
+                return Err(unsteady(&self.target, &log.key));
             }
             log.stored_bytes = log.content.len();
             log.written_bytes += log.content.len();
@@ -184,74 +232,157 @@ impl Writer {
         self.write_manifest(self.next.clone())
     }
 
-    /// Removes the parts that end before `time_ms`, except the newest, and what killed writers have left behind.
-    pub(crate) fn expire(&mut self, time_ms: i64) -> Result<(), ArchiveError> {
+    /// Removes the parts that no moment since `keep_ms` needs, and what killed writers have left behind. Returns whether
+    /// there was anything to remove.
+    pub(crate) fn expire(&mut self, keep_ms: i64) -> Result<bool, ArchiveError> {
         // List first: a writer that takes over later creates its folders later, and one that has taken over makes the
         // write of the manifest fail.
-        let mut folders: BTreeSet<_> = self
-            .objects
-            .top()?
-            .into_iter()
-            .filter(|name| Part::number_of(name).is_some())
-            .collect();
+        let mut folders: BTreeSet<_> = self.objects.top()?.into_iter().collect();
         let mut manifest = self.stored.clone();
-        let older = manifest.parts.split_last().map_or(&[][..], |(_, older)| older);
-        let expired = older.iter().take_while(|part| part.until_ms < time_ms).count();
-        for part in &self.next.parts[expired..] {
-            folders.remove(&part.name);
+        let count = count_expired(&manifest.parts, keep_ms);
+        let expired: Vec<_> = manifest.parts.drain(..count).map(|part| part.name).collect();
+        let kept = &self.next.parts[count..];
+        folders.retain(|name| Part::number_of(name).is_some() && kept.iter().all(|part| part.name != *name));
+        if count == 0 && folders.is_empty() {
+            return Ok(false);
         }
-        if expired == 0 && folders.is_empty() {
-            return Ok(());
+        let is_written = match self.write_manifest(manifest.clone()) {
+            // A full target accepts no manifest until the files are gone.
+            Err(ArchiveError::Io { .. } | ArchiveError::Store { .. }) if count > 0 => {
+                self.check_manifest_is_own()?;
+                folders.retain(|name| expired.contains(name));
+                false
+            }
+            written => written.map(|()| true)?,
+        };
+        let remove = |objects: &dyn Objects| folders.iter().try_for_each(|name| objects.remove_folder(name));
+        if is_written {
+            self.next.parts.drain(..count);
+            remove(&*self.objects)?;
+        } else {
+            remove(&*self.objects)?;
+            self.next.parts.drain(..count);
+            self.stored = manifest.clone();
+            self.write_manifest(manifest)?;
         }
-        manifest.parts.drain(..expired);
+        Ok(true)
+    }
+
+    /// Removes the snapshot of a committed part. The caller has checked that the parts before lead to it.
+    pub(crate) fn thin_out(&mut self, index: usize) -> Result<(), ArchiveError> {
+        let mut manifest = self.stored.clone();
+        let key = manifest.parts[index].snapshot_key();
+        manifest.parts[index].snapshot = None;
         self.write_manifest(manifest)?;
-        self.next.parts.drain(..expired);
-        folders.iter().try_for_each(|name| self.objects.remove_folder(name))
+        self.next.parts[index].snapshot = None;
+        self.objects.remove(&key)
     }
 
     fn write_manifest(&mut self, manifest: Manifest) -> Result<(), ArchiveError> {
+        if self.lease.as_ref().is_none_or(Lease::is_lost) {
+            self.take_lease_again()?;
+        }
         let is_own =
             |found: &[u8]| Manifest::decode(found, &self.target).is_ok_and(|found| found.writer == manifest.writer);
-        if self.lease.is_lost()
-            || !self
-                .objects
-                .replace(MANIFEST, &manifest.encode(), &mut self.version, &is_own)?
+        if !self
+            .objects
+            .replace(MANIFEST, &manifest.encode(), &mut self.version, &is_own)?
         {
-            return Err(ArchiveError::TakenOver(self.target.clone()));
+            self.check_manifest_is_own()?;
+            return Err(unsteady(&self.target, MANIFEST));
         }
         self.stored = manifest;
         Ok(())
     }
+
+    /// A wrong answer of the store loses the lease too, so only the traces of another writer end this one.
+    fn take_lease_again(&mut self) -> Result<(), ArchiveError> {
+        self.lease = None;
+        self.check_manifest_is_own()?;
+        let lease = match Lease::take(&self.target, &self.objects, self.next.writer) {
+            Err(ArchiveError::InUse { .. }) => return Err(ArchiveError::TakenOver(self.target.clone())),
+            lease => lease?,
+        };
+        self.check_manifest_is_own()?;
+        self.lease = Some(lease);
+        Ok(())
+    }
+
+    /// Checks that no other writer has replaced the manifest, and prepares to replace a lost or damaged one.
+    fn check_manifest_is_own(&mut self) -> Result<(), ArchiveError> {
+        let Some(found) = self.objects.read(MANIFEST)? else {
+            self.version = Version::Absent;
+            return Ok(());
+        };
+        let is_own = match Manifest::decode(&found.bytes, &self.target) {
+            Ok(manifest) => manifest.writer == self.next.writer || crc32fast::hash(&found.bytes) == self.found_crc32,
+            Err(error) => error.is_damage(),
+        };
+        if !is_own {
+            return Err(ArchiveError::TakenOver(self.target.clone()));
+        }
+        self.version = found.version;
+        Ok(())
+    }
 }
 
-fn newest_number(manifest: &Manifest) -> u32 {
-    manifest
-        .parts
-        .last()
-        .and_then(|part| Part::number_of(&part.name))
-        .unwrap_or(0)
+#[cfg(test)]
+impl Writer {
+    pub(super) fn end_log_file(&mut self) {
+        self.log = None;
+    }
+
+    pub(super) fn lose_lease(&mut self) {
+        self.lease = None;
+    }
 }
 
-fn read_manifest(target: &Target, objects: &dyn Objects) -> Result<(Manifest, Version), ArchiveError> {
+fn unsteady(target: &Target, key: &str) -> ArchiveError {
+    ArchiveError::Store {
+        action: "write",
+        place: format!("{target}/{key}"),
+        why: "the store no longer has what was written last".to_owned(),
+        is_transient: true,
+    }
+}
+
+/// Returns how many of the oldest parts no moment since `keep_ms` needs. The first one that stays has a snapshot.
+fn count_expired(parts: &[Part], keep_ms: i64) -> usize {
+    let Some((newest, older)) = parts.split_last() else {
+        return 0;
+    };
+    // A time after the end of the backup comes from a wrong clock, and must not keep the parts after it for ever.
+    let undecided = older
+        .iter()
+        .take_while(|part| part.until_ms < keep_ms || part.until_ms > newest.until_ms);
+    let expired = older[..undecided.count()]
+        .iter()
+        .rposition(|part| part.until_ms < keep_ms);
+    let first_needed = expired.map_or(0, |last| last + 1);
+    parts[..=first_needed].iter().rposition(Part::has_snapshot).unwrap_or(0)
+}
+
+fn read_manifest(target: &Target, objects: &dyn Objects) -> Result<(Manifest, Stored), ArchiveError> {
     let mut names = objects.top()?;
     if let Some(stored) = objects.read(MANIFEST)? {
         let manifest = Manifest::decode(&stored.bytes, target)?;
-        // A killed writer leaves at most the next number behind. Later parts must not be removed as leftovers.
-        let next = newest_number(&manifest).saturating_add(1);
-        return match names.iter().find(|name| Part::number_of(name) > Some(next)) {
-            Some(name) => Err(target.damaged(MANIFEST, format!("it is older than {name}; save to a new target"))),
-            None => Ok((manifest, stored.version)),
-        };
+        // Later parts must not be removed as leftovers.
+        manifest.check_is_newest(&names, target)?;
+        return Ok((manifest, stored));
     }
     if names.iter().any(|name| Part::number_of(name).is_some()) {
         return Err(ArchiveError::NoManifest(target.clone()));
     }
     names.retain(|name| !name.starts_with('.') && !["", LEASE, "lost+found"].contains(&name.as_str()));
+    let nothing = Stored {
+        bytes: Vec::new(),
+        version: Version::Absent,
+    };
     match names.pop() {
         Some(name) => Err(ArchiveError::NotEmpty {
             target: target.clone(),
             name,
         }),
-        None => Ok((Manifest::default(), Version::Absent)),
+        None => Ok((Manifest::default(), nothing)),
     }
 }

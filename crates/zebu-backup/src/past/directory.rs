@@ -1,23 +1,29 @@
 //! Writes a data directory on which zebu and Java servers start.
 
 use std::collections::BTreeSet;
-use std::fs::{self, Permissions};
+use std::fs::{self, Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use zebu_proto::quorum::{EnsembleId, EnsembleIdentity, Firmness, IdentityRecord};
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{Epoch, OpCode, SessionId, WallMillis, Xid, Zxid};
 use zebu_store::{Disk, EpochFile, RealDisk, Sections, Store, StoreError, StoreOptions, VERSION_DIR};
 use zebu_tree::{CONFIG, Tree};
 
 use super::PastError;
+use crate::pipeline::{self, PIECE_BYTES};
 
 /// Restored ensembles begin at a multiple of this epoch. Java's zxids are signed, which leaves room for 10,000 restores.
-const EPOCH_STEP: u32 = 100_000;
+pub(crate) const EPOCH_STEP: u32 = 100_000;
 /// Folder in which the files are written. No server reads it, and the next restore reuses one that was left behind.
 const UNFINISHED: &str = "zebu-tmp.restore";
+/// Joins `version-2` and the epoch of a restore, in the name of the data that the restore has replaced.
+pub(super) const ASIDE_INFIX: &str = ".before-restore-";
+/// The bits of an ensemble's id that its restores inherit. The other half is the epoch of the restore.
+const LINEAGE: u64 = 0xffff_ffff_0000_0000;
 /// What a directory may contain and still count as empty.
 const HARMLESS: [&str; 4] = ["myid", "zookeeper_server.pid", "lost+found", UNFINISHED];
 
@@ -35,11 +41,32 @@ pub fn raised_epoch(newest: Epoch) -> Option<Epoch> {
     (epoch <= NewDirectory::EPOCH_MAX.0).then_some(Epoch(epoch))
 }
 
+/// Returns whether one ensemble can be a restore of the other, or both of a third.
+pub(crate) const fn is_same_lineage(a: EnsembleId, b: EnsembleId) -> bool {
+    a.0 & LINEAGE == b.0 & LINEAGE
+}
+
+/// Returns whether an ensemble that has reached `epoch` got its id from a restore. A random id rarely looks like that.
+pub(crate) fn is_restored(id: EnsembleId, epoch: Epoch) -> bool {
+    id.0 & !LINEAGE <= epoch.0.into()
+}
+
+/// Stands in for the id of a source that has none. The oldest top node is the same at most moments of a history.
+fn lineage_of(tree: &Tree) -> EnsembleId {
+    let names = tree.node("/").into_iter().flat_map(|root| root.children());
+    let stats = names.filter_map(|name| Some(tree.node(&format!("/{name}"))?.stored_stat()));
+    let lasting = stats.filter(|stat| stat.czxid > Zxid::ZERO && stat.ephemeral_owner == 0);
+    let (czxid, ctime) = lasting.map(|stat| (stat.czxid.0, stat.ctime)).min().unwrap_or_default();
+    EnsembleId(u64::from(crc32fast::hash([czxid, ctime].map(i64::to_be_bytes).as_flattened())) << 32)
+}
+
 /// What became of a tree that was prepared for a new ensemble.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     /// The zxid with which servers start.
     pub zxid: Zxid,
+    /// The id of the new ensemble. All members get the same one, and servers with the old data stay out.
+    pub ensemble: EnsembleId,
     /// Number of sessions that were ended.
     pub sessions: usize,
     /// Number of ephemeral nodes that were removed.
@@ -47,8 +74,10 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Moves `tree` into `epoch`, ends its sessions, and removes its list of members.
-    pub fn prepare(tree: &mut Tree, epoch: Epoch) -> Self {
+    /// Moves `tree` into `epoch`, ends its sessions, and removes its list of members. `source` is the ensemble that the
+    /// tree comes from.
+    pub fn prepare(tree: &mut Tree, epoch: Epoch, source: Option<EnsembleId>) -> Self {
+        let lineage = source.unwrap_or_else(|| lineage_of(tree)).0 & LINEAGE;
         // Servers take equal zxids for equal trees. If members are restored to different moments by mistake, different
         // counters make the leader send its tree. 28 bits leave a standalone server room to count on.
         let counter = 1 + (tree.digest() % (1 << 28)).cast_signed();
@@ -85,6 +114,7 @@ impl Restored {
         tree.set_last_zxid(zxid);
         Self {
             zxid,
+            ensemble: EnsembleId(lineage | u64::from(epoch.0)),
             sessions,
             ephemerals: nodes - tree.node_count(),
         }
@@ -102,8 +132,12 @@ impl NewDirectory {
     /// Checks that `path` is missing or empty, apart from `myid`. Changes nothing.
     ///
     /// # Errors
-    /// If the directory has other files, or cannot be read.
+    /// If the directory has other files, is the `version-2` of a data directory, or cannot be read.
     pub fn check(path: &Path) -> Result<Self, PastError> {
+        let names = [std::path::absolute(path), path.canonicalize()];
+        if names.iter().flatten().any(|name| name.ends_with(VERSION_DIR)) && !path.join("myid").exists() {
+            return Err(PastError::InnerDirectory(path.into()));
+        }
         let entries = match fs::read_dir(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self(path.into())),
             entries => entries.map_err(PastError::io("list", path))?,
@@ -112,7 +146,8 @@ impl NewDirectory {
             let entry = entry.map_err(PastError::io("list", path))?;
             let name = entry.file_name();
             let is_empty = || fs::read_dir(entry.path()).is_ok_and(|mut inner| inner.next().is_none());
-            if !(HARMLESS.iter().any(|harmless| name == *harmless) || name == VERSION_DIR && is_empty()) {
+            let is_aside = name.to_string_lossy().contains(ASIDE_INFIX);
+            if !(HARMLESS.iter().any(|harmless| name == *harmless) || is_aside || name == VERSION_DIR && is_empty()) {
                 return Err(PastError::NotEmpty {
                     path: path.into(),
                     name: name.into(),
@@ -127,54 +162,88 @@ impl NewDirectory {
     ///
     /// # Errors
     /// If the disk fails, or another process has begun to use the directory.
-    pub fn write(self, tree: &mut Tree, progress: &dyn Fn(u64)) -> Result<(), PastError> {
-        let unfinished = self.0.join(UNFINISHED);
-        // The store's lock keeps a second restore out.
-        let store = Store::open(Arc::new(RealDisk), StoreOptions::new(&unfinished))?;
-        let written = self.fill(&store, tree, progress);
-        // A folder that stays behind does no harm.
-        let _ = fs::remove_dir_all(&unfinished);
-        written?;
-        RealDisk.sync_dir(&self.0).map_err(PastError::io("sync", &self.0))
-    }
-
-    fn fill(&self, store: &Store, tree: &mut Tree, progress: &dyn Fn(u64)) -> Result<(), PastError> {
-        let dir = store.options().data_dir.join(VERSION_DIR);
-        fs::set_permissions(&dir, Permissions::from_mode(0o700)).map_err(PastError::io("protect", &dir))?;
-        write_files(store, tree, progress)?;
-        self.give_to_owner(&dir)
-            .map_err(PastError::io("set the owner of", &dir))?;
-        // A rename replaces only an empty directory.
+    pub fn write(self, tree: &mut Tree, restored: &Restored, progress: &dyn Fn(u64)) -> Result<(), PastError> {
         let target = self.0.join(VERSION_DIR);
-        fs::rename(&dir, &target).map_err(PastError::io("create", &target))
-    }
-
-    /// Gives files that root has written to the owner of the data directory, who runs the server.
-    fn give_to_owner(&self, dir: &Path) -> io::Result<()> {
-        let owner = fs::metadata(&self.0)?;
-        if fs::metadata(dir)?.uid() != 0 || owner.uid() == 0 {
-            return Ok(());
-        }
-        let give = |path: &Path| lchown(path, Some(owner.uid()), Some(owner.gid()));
-        fs::read_dir(dir)?.try_for_each(|entry| give(&entry?.path()))?;
-        give(dir)
+        // A rename replaces only an empty directory.
+        let install = |new: &Path| fs::rename(new, &target).map_err(PastError::io("create", &target));
+        write(&target, tree, restored, progress, install)
     }
 }
 
-fn write_files(store: &Store, tree: &mut Tree, progress: &dyn Fn(u64)) -> Result<(), StoreError> {
+/// Writes a complete `version-2` beside `target`, and lets `install` move it there.
+pub(super) fn write(
+    target: &Path,
+    tree: &mut Tree,
+    restored: &Restored,
+    progress: &dyn Fn(u64),
+    install: impl FnOnce(&Path) -> Result<(), PastError>,
+) -> Result<(), PastError> {
+    let outer = parent(target);
+    let (unfinished, dir) = (outer.join(UNFINISHED), outer.join(UNFINISHED).join(VERSION_DIR));
+    // The store's lock keeps a second restore out.
+    let store = Store::open(Arc::new(RealDisk), StoreOptions::new(&unfinished))?;
+    let fill = || {
+        fs::set_permissions(&dir, Permissions::from_mode(0o700)).map_err(PastError::io("protect", &dir))?;
+        write_files(&store, tree, restored.ensemble, progress)?;
+        give_to_server(&dir, target).map_err(PastError::io("set the owner of", &dir))?;
+        install(&dir)
+    };
+    let written = fill();
+    // A folder that stays behind does no harm.
+    let _ = fs::remove_dir_all(&unfinished);
+    written?;
+    RealDisk.sync_dir(outer).map_err(PastError::io("sync", outer))
+}
+
+pub(super) fn parent(version_dir: &Path) -> &Path {
+    version_dir.parent().unwrap_or(version_dir)
+}
+
+/// Gives the files in `dir` to the user who runs the server: the owner of `target`, or of the directory that has it.
+fn give_to_server(dir: &Path, target: &Path) -> io::Result<()> {
+    let mut owners = [target, parent(target)].into_iter().flat_map(fs::metadata);
+    let Some(owner) = owners.find(|owner| owner.uid() != 0) else {
+        return Ok(());
+    };
+    fs::read_dir(dir)?.try_for_each(|entry| give_to(&owner, &entry?.path()))?;
+    give_to(&owner, dir)
+}
+
+/// Gives a file to the owner of another one, if root has created it.
+pub(super) fn give_to(owner: &Metadata, path: &Path) -> io::Result<()> {
+    match path.symlink_metadata()?.uid() {
+        0 => lchown(path, Some(owner.uid()), Some(owner.gid())),
+        _ => Ok(()),
+    }
+}
+
+fn write_files(store: &Store, tree: &mut Tree, id: EnsembleId, progress: &dyn Fn(u64)) -> Result<(), StoreError> {
     let capture = tree.begin_capture();
+    // Servers believe the identity only if the epoch is written by a store that keeps it.
+    store.load_identity()?;
+    store.set_identity(IdentityRecord {
+        identity: EnsembleIdentity {
+            id,
+            firmness: Firmness::Agreed,
+        },
+        committed: None,
+    });
+    store.save_identity()?;
     store.write_epoch(EpochFile::Accepted, capture.zxid().epoch())?;
     store.write_epoch(EpochFile::Current, capture.zxid().epoch())?;
     let mut writer = store.snapshot_writer(capture.zxid())?;
-    let mut bytes = Vec::new();
-    capture.encode_head(&mut bytes);
-    let mut is_done = false;
-    while !is_done {
-        is_done = tree.read_capture(&capture, &mut bytes, 1 << 20);
-        writer.write(&bytes)?;
-        progress(bytes.len() as u64);
-        bytes.clear();
-    }
+    let mut head = Vec::new();
+    capture.encode_head(&mut head);
+    let mut next = Some(head);
+    let pieces = std::iter::from_fn(|| {
+        let mut piece = next.take()?;
+        let is_last = tree.read_capture(&capture, &mut piece, PIECE_BYTES);
+        next = (!is_last).then(|| Vec::with_capacity(2 * PIECE_BYTES));
+        Some(piece)
+    });
+    pipeline::run(pieces, |mut pieces| {
+        pieces.try_for_each(|piece| writer.write(&piece).map(|()| progress(piece.len() as u64)))
+    })?;
     // Which optional sections a Java server expects depends on its settings, but every server accepts none at all.
     // `install` also removes the snapshot of an interrupted restore.
     writer.install(Sections::default())

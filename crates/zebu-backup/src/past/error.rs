@@ -7,7 +7,7 @@ use thiserror::Error;
 use zebu_proto::Zxid;
 use zebu_store::StoreError;
 
-use crate::archive::ArchiveError;
+use crate::archive::{ArchiveError, Mark};
 
 /// Why past data cannot be read or restored.
 #[derive(Debug, Error)]
@@ -38,9 +38,44 @@ pub enum PastError {
     BrokenLog { last: Zxid, source: StoreError },
     #[error("{} is not empty: it contains {name:?}. Nothing was changed. Stop the server and move its data away (myid may stay), or name another directory", path.display())]
     NotEmpty { path: PathBuf, name: PathBuf },
+    #[error("{} is the folder inside a dataDir, and a server would not find data below it. Nothing was changed. Give the dataDir itself", .0.display())]
+    InnerDirectory(PathBuf),
+    #[error("the server seems to be running: {0}. Nothing was changed. Stop it first")]
+    Running(String),
+    #[error("{why}. {}", match last_good {
+        Some(mark) => format!("The last good moment before the damage is --zxid {}", mark.zxid),
+        None => "No moment before the damage can be restored".to_owned(),
+    })]
+    Damaged { why: String, last_good: Option<Mark> },
+    #[error("a clock was wrong, so that time has no certain place in the history; {}", match .0.as_slice() {
+        [] => "`zebu backup list` shows what can be restored".to_owned(),
+        zxids => format!("it can mean {}", Vec::from_iter(zxids.iter().map(|zxid| format!("--zxid {zxid}"))).join(" or ")),
+    })]
+    WrongClock(Vec<Zxid>),
 }
 
 impl PastError {
+    /// Returns the newest moment before the damage that this error is about.
+    #[must_use]
+    pub const fn last_good(&self) -> Option<Zxid> {
+        match self {
+            Self::BrokenLog { last: zxid, .. }
+            | Self::Damaged {
+                last_good: Some(Mark { zxid, .. }),
+                ..
+            } => Some(*zxid),
+            _ => None,
+        }
+    }
+
+    /// Describes a failure of the log after `last`. A file that only cannot be read from here ends no history.
+    pub(super) fn of_log(last: Zxid, source: StoreError) -> Self {
+        match source {
+            StoreError::Io { .. } if source.damaged_file().is_none() => Self::Store(source),
+            source => Self::BrokenLog { last, source },
+        }
+    }
+
     pub(super) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io {
             action,
@@ -60,8 +95,20 @@ pub enum Doubt {
     Digest(Zxid),
     #[error("the log lacks transactions that only {} has, and that snapshot cannot be used", .0.display())]
     LostSnapshot(PathBuf),
-    #[error("{} is missing, and with it the newest transactions", .0.display())]
-    LostLog(PathBuf),
+    #[error("{} is missing, and with it the newest transactions; the last good moment is --zxid {last}", path.display())]
+    LostLog { path: PathBuf, last: Zxid },
+    #[error("the log has lost its end, because the server had synced {synced}; the last good moment is --zxid {last}")]
+    ShortLog { last: Zxid, synced: Zxid },
+    #[error("{}", Warning::NoLog(.0.clone()))]
+    NoLog(PathBuf),
+}
+
+impl Doubt {
+    /// Returns whether the tree may be wrong for its own zxid. Otherwise it may only not be the newest.
+    #[must_use]
+    pub const fn concerns_tree(&self) -> bool {
+        matches!(self, Self::Fuzzy { .. } | Self::Digest(_) | Self::LostSnapshot(_))
+    }
 }
 
 /// Something about a source that its user should know.
@@ -74,6 +121,8 @@ pub enum Warning {
     Log(StoreError),
     #[error("{0}")]
     Part(String),
+    #[error("{0}; an older snapshot and the logs were used instead")]
+    Replaced(String),
     #[error("the source lacks the transactions between {after} and {before}")]
     Gap { after: Zxid, before: Zxid },
     #[error("{} has no transaction log, so changes after its snapshot are unknown. If the server has a dataLogDir, give it with --from-log-dir", .0.display())]
@@ -96,7 +145,7 @@ impl Warning {
     /// Returns whether transactions that the source should have cannot be read.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
-        matches!(self, Self::Log(_) | Self::Part(_))
+        matches!(self, Self::Log(_) | Self::Part(_) | Self::NoLog(_))
     }
 }
 

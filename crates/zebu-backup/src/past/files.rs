@@ -8,11 +8,12 @@ use std::sync::Arc;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Epoch, Zxid};
 use zebu_store::{
-    EpochFile, LogFile, LogIterator, LogProblem, RealDisk, SnapshotFile, Store, StoreError, StoreOptions, VERSION_DIR,
+    Disk, EpochFile, LogFile, LogIterator, LogProblem, Notes, RealDisk, SnapshotFile, StoreError, VERSION_DIR,
     list_logs, list_snapshots,
 };
 
-use super::{PastError, Progress, Warning};
+use super::{Doubt, EPOCH_STEP, PastError, Progress, Warning};
+use crate::archive::{Part, PartFiles, Target};
 
 /// Maximum length of a transaction or node. The server's `jute.maxbuffer` is unknown; the file's size bounds the memory.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 30;
@@ -20,18 +21,24 @@ pub(super) const RECORD_BYTES_MAX: usize = 1 << 30;
 /// Receives the progress of long work.
 pub(super) type Report<'a> = &'a dyn Fn(Progress);
 
-/// The files that a data directory had when it was listed, or a single snapshot.
+/// The files that a data directory had when it was listed, a single snapshot, or some parts of a backup.
 pub(super) struct Files {
     pub(super) path: PathBuf,
+    pub(super) disk: Arc<dyn Disk>,
     pub(super) is_single_snapshot: bool,
-    /// Newest first. Never empty.
+    /// Newest first. Empty only for a damaged backup.
     pub(super) snapshots: Vec<SnapshotFile>,
     /// Oldest first.
     pub(super) logs: Vec<LogFile>,
     /// The newest log file, if zebu has noted that there is one and it is missing.
     pub(super) lost_log: Option<PathBuf>,
+    pub(super) notes: Notes,
+    /// Whether the logs cannot be in another directory.
+    pub(super) has_all_logs: bool,
     /// The highest epoch in the names of the files and in `currentEpoch`.
     pub(super) epoch: Epoch,
+    /// The epoch in `acceptedEpoch`, or 0.
+    pub(super) accepted: Epoch,
 }
 
 /// What [`Files::scan`] finds.
@@ -46,7 +53,14 @@ impl Files {
     pub(super) fn open(path: &Path, log_dir: Option<&Path>) -> Result<Self, PastError> {
         let kind = fs::metadata(path).map_err(PastError::io("read", path))?;
         let dir = kind.is_dir().then(|| version_dir(path));
-        // List the snapshots first: the log of a running server then reaches at least as far.
+        if let Some(dir) = &dir {
+            // A closed folder may also be a backup, so the error names no file of a server.
+            fs::read_dir(dir).map_err(PastError::io("list", dir))?;
+        }
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        let notes = dir.as_ref().map(|dir| Notes::read(disk.clone(), dir));
+        let notes = notes.transpose()?.unwrap_or_default();
+        // Read the markers and list the snapshots first: the log of a running server then reaches at least as far.
         let snapshots = match &dir {
             Some(dir) => list_snapshots(&RealDisk, dir)?,
             None if kind.is_file() => SnapshotFile::detect(&RealDisk, path)?.into_iter().collect(),
@@ -61,29 +75,85 @@ impl Files {
             None if logs.is_empty() || log_dir.is_some() => return Err(PastError::NoSource(path.into())),
             None => return Err(PastError::NoSnapshot(path.into())),
         };
-        // The data is usable without a valid epoch file.
-        let current = dir
-            .as_ref()
-            .and_then(|dir| EpochFile::Current.read(&RealDisk, dir).ok()?);
+        // The data is usable without valid epoch files.
+        let noted = |file: EpochFile| dir.as_ref().and_then(|dir| file.read(&RealDisk, dir).ok()?);
         let named = logs.last().map_or(newest, |log| log.first.max(newest));
+        let lost = notes
+            .newest_log
+            .as_ref()
+            .filter(|written| newest < *written.end() && logs.last().is_none_or(|log| log.first < *written.start()));
+        let is_part = dir
+            .as_ref()
+            .and_then(|dir| Part::number_of(dir.parent()?.file_name()?.to_str()?));
         Ok(Self {
             path: path.into(),
+            disk,
             is_single_snapshot: logs_in.is_none(),
-            lost_log: dir.zip(logs_in).and_then(|(dir, logs_in)| lost_log(&dir, &logs_in)),
-            epoch: named.epoch().max(current.unwrap_or_default()),
+            has_all_logs: dir.is_none() || is_part.is_some(),
+            lost_log: lost
+                .zip(logs_in)
+                .map(|(lost, dir)| dir.join(format!("log.{:x}", lost.start().0))),
+            epoch: named.epoch().max(noted(EpochFile::Current).unwrap_or_default()),
+            accepted: noted(EpochFile::Accepted).unwrap_or_default(),
+            notes,
             snapshots,
             logs,
         })
     }
 
-    /// Checks a directory without logs, which is most likely one half of a server's data.
-    pub(super) fn check_has_log(&self) -> Result<Option<Warning>, PastError> {
-        if self.is_single_snapshot || !self.logs.is_empty() {
-            Ok(None)
-        } else if self.lost_log.is_some() || self.snapshots.iter().all(|file| file.zxid <= Zxid::ZERO) {
-            Err(PastError::NoLog(self.path.clone()))
+    /// Joins the files of parts, oldest first, that one disk reads.
+    pub(super) fn of_backup<'p>(target: &Target, parts: impl IntoIterator<Item = &'p PartFiles>) -> Self {
+        let parts = Vec::from_iter(parts);
+        let mut snapshots = Vec::from_iter(parts.iter().filter_map(|part| part.snapshot.clone()));
+        let mut logs = Vec::from_iter(parts.iter().flat_map(|part| part.logs.clone()));
+        snapshots.sort_by(|a, b| b.cmp(a));
+        logs.sort();
+        let zxids = snapshots
+            .iter()
+            .map(|file| file.zxid)
+            .chain(logs.iter().map(|file| file.first));
+        Self {
+            path: target.to_string().into(),
+            disk: parts.first().map_or(Arc::new(RealDisk), |part| part.disk.clone()),
+            is_single_snapshot: false,
+            has_all_logs: true,
+            lost_log: None,
+            notes: Notes::default(),
+            epoch: zxids.max().unwrap_or_default().epoch(),
+            accepted: Epoch(0),
+            snapshots,
+            logs,
+        }
+    }
+
+    /// Checks that this is not the half of a server's data that has the snapshots, as far as that is certain.
+    pub(super) fn check_has_log(&self) -> Result<(), PastError> {
+        let is_empty = self.snapshots.iter().all(|file| file.zxid <= Zxid::ZERO);
+        match !self.has_all_logs && self.logs.is_empty() && (self.lost_log.is_some() || is_empty) {
+            true => Err(PastError::NoLog(self.path.clone())),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether there is no log, and nothing shows that there never was one.
+    pub(super) fn may_lack_log(&self) -> bool {
+        !self.has_all_logs && self.logs.is_empty() && !self.notes.awaits_first_log && !self.has_epoch_of_restore()
+    }
+
+    fn has_epoch_of_restore(&self) -> bool {
+        self.epoch.0 > 0 && self.epoch.0.is_multiple_of(EPOCH_STEP) && self.notes.newest_log.is_none()
+    }
+
+    /// Returns why the history may go on after `last`, where these files end. `has_digest` describes the snapshot.
+    pub(super) fn doubt_of_end(&self, last: Zxid, has_digest: bool) -> Option<Doubt> {
+        // A restore writes no digest. A standalone Java server replaces that snapshot, and changes nothing else here.
+        let was_restarted = self.has_epoch_of_restore() && has_digest && self.logs.is_empty() && !self.has_all_logs;
+        if let Some(path) = self.lost_log.clone() {
+            Some(Doubt::LostLog { path, last })
+        } else if let Some(synced) = self.notes.synced.filter(|synced| *synced > last) {
+            Some(Doubt::ShortLog { last, synced })
         } else {
-            Ok(Some(Warning::NoLog(self.path.clone())))
+            (self.may_lack_log() || was_restarted).then(|| Doubt::NoLog(self.path.clone()))
         }
     }
 
@@ -105,7 +175,7 @@ impl Files {
         let (mut last, mut resume_at) = (None, Zxid::ZERO);
         while let Some(file) = logs.first() {
             let mut base = before(file.first.max(resume_at)).max(last.unwrap_or_default());
-            let mut log = Txns::after(logs, base, report);
+            let mut log = Txns::after(&self.disk, logs, base, report);
             let error = loop {
                 let record = match log.as_mut().map_err(|error| error.clone()).and_then(Txns::next) {
                     Ok(Some(record)) => record,
@@ -153,8 +223,13 @@ pub(super) struct Txns<'a> {
 }
 
 impl<'a> Txns<'a> {
-    pub(super) fn after(logs: &[LogFile], base: Zxid, report: Report<'a>) -> Result<Self, StoreError> {
-        let log = LogIterator::in_use(Arc::new(RealDisk), logs, base, RECORD_BYTES_MAX)?;
+    pub(super) fn after(
+        disk: &Arc<dyn Disk>,
+        logs: &[LogFile],
+        base: Zxid,
+        report: Report<'a>,
+    ) -> Result<Self, StoreError> {
+        let log = LogIterator::in_use(disk.clone(), logs, base, RECORD_BYTES_MAX)?;
         Ok(Self {
             log,
             counter: Counter::new(report),
@@ -202,18 +277,4 @@ pub(super) const fn before(zxid: Zxid) -> Zxid {
 fn version_dir(path: &Path) -> PathBuf {
     let inner = path.join(VERSION_DIR);
     if inner.is_dir() { inner } else { path.into() }
-}
-
-/// Returns the newest log file if it is missing. Both arguments are `version-2` directories.
-fn lost_log(dir: &Path, log_dir: &Path) -> Option<PathBuf> {
-    let parent = |dir: &Path| dir.parent().filter(|_| dir.ends_with(VERSION_DIR)).map(Path::to_owned);
-    let options = StoreOptions {
-        log_dir: parent(log_dir)?,
-        ..StoreOptions::new(parent(dir)?)
-    };
-    match Store::check_newest_log(Arc::new(RealDisk), options) {
-        // A running server may have created the file during the check.
-        Err(StoreError::MissingLog { path, .. }) if !path.exists() => Some(path),
-        _ => None,
-    }
 }

@@ -10,11 +10,12 @@ use std::path::PathBuf;
 use zebu_proto::snapshot::NodeRecord;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{AclList, SessionId, WallMillis, Zxid};
-use zebu_store::{RealDisk, RecoverySink, SinkError, SnapshotDigest, SnapshotFile, StoreError};
+use zebu_store::{RecoverySink, SinkError, SnapshotDigest, SnapshotFile, StoreError};
 use zebu_tree::{CONFIG, Loader, Settings, Tree, Verdict};
 
 use super::files::{Counter, Files, RECORD_BYTES_MAX, Report, Scanned, Txns};
 use super::{Doubt, PastError, Warning};
+use crate::archive::Mark;
 
 /// Number of readable snapshots to try. A server writes one at a time, so the second is complete where the first begins.
 const ATTEMPTS_MAX: usize = 3;
@@ -39,6 +40,8 @@ pub struct Loaded {
     fuzzy_until: Zxid,
     /// Whether the tree has matched a digest.
     is_proven: bool,
+    /// Whether the snapshot has a section for a digest.
+    has_digest: bool,
 }
 
 impl Files {
@@ -89,14 +92,12 @@ impl Files {
             }
         };
         loaded.doubt = loaded.doubt.or(later_doubt);
-        if let (None, Some(path)) = (target, &self.lost_log) {
-            loaded.doubt = Some(Doubt::LostLog(path.clone()));
+        if target.is_none() {
+            let short = self.doubt_of_end(loaded.tree.last_zxid(), loaded.has_digest);
+            loaded.doubt = short.or(loaded.doubt);
         }
         loaded.warnings.extend(damaged.into_iter().map(Warning::Snapshot));
-        let unfinished = loaded.tree.unfinished_restore();
-        loaded
-            .warnings
-            .extend(unfinished.map(|restore| Warning::UnfinishedRestore(restore.began)));
+        loaded.warn_of_unfinished_restore();
         Ok(loaded)
     }
 
@@ -105,7 +106,7 @@ impl Files {
         PastError::NotCovered(format!("its oldest snapshot is at zxid {oldest}"))
     }
 
-    fn read_snapshot(&self, file: &SnapshotFile, report: Report<'_>) -> Result<Loaded, StoreError> {
+    pub(super) fn read_snapshot(&self, file: &SnapshotFile, report: Report<'_>) -> Result<Loaded, StoreError> {
         let mut sink = Sink {
             loader: loader(),
             tree: None,
@@ -113,7 +114,7 @@ impl Files {
             time_ms: 0,
             counter: Counter::new(report),
         };
-        let sections = file.read(&RealDisk, RECORD_BYTES_MAX, &mut sink)?;
+        let sections = file.read(&*self.disk, RECORD_BYTES_MAX, &mut sink)?;
         let mut tree = sink.tree.expect("a snapshot that was read ends with `loaded`");
         // A Java server writes an empty digest until it has applied a transaction.
         let digest = sections.digest.filter(|digest| digest.zxid > Zxid::ZERO);
@@ -143,16 +144,17 @@ impl Files {
             warnings: Vec::new(),
             fuzzy_until,
             is_proven,
+            has_digest: sections.digest.is_some(),
         })
     }
 
     fn replay(&self, mut loaded: Loaded, target: Option<Zxid>, report: Report<'_>) -> Result<Loaded, PastError> {
         let end = target.unwrap_or(Zxid(i64::MAX));
         let mut last = loaded.tree.last_zxid();
-        let mut log = Txns::after(&self.logs, last, report)?;
+        let mut log = Txns::after(&self.disk, &self.logs, last, report)?;
         let (mut next, mut lost) = (None, None);
         while last < end
-            && let Some(record) = log.next().map_err(|source| PastError::BrokenLog { last, source })?
+            && let Some(record) = log.next().map_err(|source| PastError::of_log(last, source))?
         {
             let zxid = record.header.zxid;
             if zxid > end {
@@ -212,6 +214,19 @@ impl Files {
 }
 
 impl Loaded {
+    pub(super) fn mark(&self) -> Mark {
+        Mark {
+            zxid: self.tree.last_zxid(),
+            time_ms: self.time.or(self.last_written).unwrap_or_default().0,
+            digest: self.tree.digest(),
+        }
+    }
+
+    pub(super) fn warn_of_unfinished_restore(&mut self) {
+        let began = self.tree.unfinished_restore().map(|restore| restore.began);
+        self.warnings.extend(began.map(Warning::UnfinishedRestore));
+    }
+
     /// Takes note of the time and the digest of the tree's last transaction.
     fn compare(&mut self, record: &TxnRecord) {
         self.time = Some(record.header.time);

@@ -4,14 +4,17 @@
 //!
 //! | File | Job |
 //! |---|---|
-//! | `source.rs` | backups, directories and snapshot files; finds the part of a backup that has a moment |
+//! | `source.rs` | backups, directories and snapshot files |
+//! | `backup.rs` | loads a tree from the parts of a backup, and finds the last good moment after damage |
 //! | `files.rs` | the files of one data directory; reads their log past gaps and damage |
-//! | `clock.rs` | finds the zxid of a time |
+//! | `clock.rs`, `time_search.rs` | find the zxid of a time |
 //! | `load.rs` | loads the exact tree at a zxid |
 //! | `history.rs` | lists the changes of a subtree |
 //! | `directory.rs` | writes a new data directory |
+//! | `server.rs` | replaces the data of a stopped server |
 //! | `nodes.rs` | gives a loaded tree to the client: for the shell, and to restore a subtree |
 
+mod backup;
 mod clock;
 mod directory;
 mod error;
@@ -19,17 +22,27 @@ mod files;
 mod history;
 mod load;
 mod nodes;
+mod server;
 mod source;
 #[cfg(test)]
 mod tests;
+mod time_search;
 
+pub(crate) use backup::{Reader, damage_of};
+pub(crate) use directory::{EPOCH_STEP, is_restored, is_same_lineage};
 pub use directory::{NewDirectory, Restored, raised_epoch};
 pub use error::{Doubt, PastError, Warning};
 pub use history::{Change, ChangeKind, Listed, Query};
 pub use load::Loaded;
+pub use server::{Aside, StoppedServer};
 pub use source::Source;
 
+use std::sync::Arc;
+
 use zebu_proto::{WallMillis, Zxid};
+
+/// Receives the progress of long work.
+pub(crate) type Reporter = Arc<dyn Fn(Progress) + Send + Sync>;
 
 /// A point in the history of a tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,25 +1,30 @@
 //! Backups, data directories and snapshot files, read in the same way.
 
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::path::Path;
+use std::sync::Arc;
 
-use zebu_proto::{Epoch, WallMillis, Zxid};
+use zebu_proto::quorum::EnsembleId;
+use zebu_proto::{Epoch, Zxid};
 
+use super::backup::{Reader, times_of};
 use super::clock::CLOCK_ERROR_MS_MAX;
 use super::files::Files;
 use super::history::History;
-use super::{Listed, Loaded, Moment, PastError, Progress, Query, Warning};
-use crate::archive::{Archive, Fetched, Part, StoreOptions, Target};
+use super::{Listed, Loaded, Moment, PastError, Progress, Query, Reporter, Warning};
+use crate::archive::{Archive, Depth, Mark, StoreOptions, Target};
 
 /// Where past data comes from.
 pub struct Source {
     kind: Kind,
-    report: Box<dyn Fn(Progress) + Send>,
+    report: Reporter,
 }
 
 enum Kind {
-    Files(Files),
+    Files(Box<Files>),
     Backup(Box<Archive>),
+    /// The files of a backup without a usable manifest, and what is wrong with it. Nothing shows where that backup ends.
+    Remains(Box<Files>, String),
 }
 
 impl Source {
@@ -31,8 +36,26 @@ impl Source {
         match Target::parse(location)?.with(store)? {
             ref target @ Target::Folder(ref path) if !target.is_backup() => Self::of_path(path, log_dir),
             _ if log_dir.is_some() => Err(PastError::LogsOfBackup),
-            target => Ok(Self::new(Kind::Backup(Box::new(Archive::open(&target)?)))),
+            target => Self::of_backup(&target),
         }
+    }
+
+    /// Opens a backup, also one that has lost its manifest.
+    ///
+    /// # Errors
+    /// If there is none, or it cannot be read.
+    pub fn of_backup(target: &Target) -> Result<Self, PastError> {
+        match Archive::open(target) {
+            Err(error) if error.is_damage() => {
+                let files = Files::of_backup(target, &Archive::salvage(target, Arc::new(|_| ()))?);
+                Ok(Self::new(Kind::Remains(Box::new(files), error.to_string())))
+            }
+            archive => Ok(Self::of_archive(archive?)),
+        }
+    }
+
+    pub(crate) fn of_archive(archive: Archive) -> Self {
+        Self::new(Kind::Backup(Box::new(archive)))
     }
 
     /// Opens a data directory, which may be in use, or a snapshot file.
@@ -40,20 +63,28 @@ impl Source {
     /// # Errors
     /// If the path is neither, or cannot be read.
     pub fn of_path(path: &Path, log_dir: Option<&Path>) -> Result<Self, PastError> {
-        Ok(Self::new(Kind::Files(Files::open(path, log_dir)?)))
+        Ok(Self::new(Kind::Files(Box::new(Files::open(path, log_dir)?))))
+    }
+
+    /// Opens the directories that a server's configuration names, so that no log can be elsewhere.
+    pub(crate) fn of_server(data_dir: &Path, log_dir: &Path) -> Result<Self, PastError> {
+        Ok(Self::new(Kind::Files(Box::new(Files {
+            has_all_logs: true,
+            ..Files::open(data_dir, Some(log_dir))?
+        }))))
     }
 
     fn new(kind: Kind) -> Self {
         Self {
             kind,
-            report: Box::new(|_| ()),
+            report: Arc::new(|_| ()),
         }
     }
 
     /// Has `report` called during long work.
     #[must_use]
-    pub fn with_progress(mut self, report: impl Fn(Progress) + Send + 'static) -> Self {
-        self.report = Box::new(report);
+    pub fn with_progress(mut self, report: impl Fn(Progress) + Send + Sync + 'static) -> Self {
+        self.report = Arc::new(report);
         self
     }
 
@@ -61,19 +92,37 @@ impl Source {
     ///
     /// # Errors
     /// If the directory has no log, although the server has written one or the snapshot is empty.
-    pub fn check_has_log(&self) -> Result<Option<Warning>, PastError> {
+    pub fn check_has_log(&self) -> Result<(), PastError> {
         match &self.kind {
             Kind::Files(files) => files.check_has_log(),
-            Kind::Backup(_) => Ok(None),
+            Kind::Backup(_) | Kind::Remains(..) => Ok(()),
         }
+    }
+
+    /// Returns whether the source knows until when its last state was current.
+    #[must_use]
+    pub const fn knows_its_end(&self) -> bool {
+        matches!(self.kind, Kind::Backup(_))
     }
 
     /// Returns the highest epoch that is known without loading anything.
     #[must_use]
     pub fn newest_epoch(&self) -> Epoch {
         match &self.kind {
-            Kind::Files(files) => files.epoch,
+            Kind::Files(files) | Kind::Remains(files, _) => {
+                let is_plausible = files.accepted <= super::NewDirectory::EPOCH_MAX;
+                files.epoch.max(if is_plausible { files.accepted } else { Epoch(0) })
+            }
             Kind::Backup(archive) => archive.parts().last().map_or(Epoch(0), |part| part.last.zxid.epoch()),
+        }
+    }
+
+    /// Returns the id of the ensemble that the data comes from, if the source has one.
+    #[must_use]
+    pub fn ensemble(&self) -> Option<EnsembleId> {
+        match &self.kind {
+            Kind::Files(files) | Kind::Remains(files, _) => files.notes.ensemble,
+            Kind::Backup(archive) => archive.ensemble(),
         }
     }
 
@@ -82,13 +131,26 @@ impl Source {
     /// # Errors
     /// If the source does not cover the moment, or a file that is needed for it is damaged.
     pub fn load(&self, moment: Moment) -> Result<Loaded, PastError> {
+        let report = &*self.report;
         match (&self.kind, moment) {
-            (Kind::Backup(archive), _) => self.load_backup(archive, moment),
-            (Kind::Files(files), Moment::Latest) => files.load(None, &self.report),
-            (Kind::Files(files), Moment::Zxid(zxid)) => files.load(Some(zxid), &self.report),
+            (Kind::Backup(archive), _) => Reader::new(archive, &self.report).load(moment),
+            (Kind::Remains(files, why), Moment::Zxid(zxid)) => {
+                let mut loaded = files.load(Some(zxid), report)?;
+                loaded.warnings.push(Warning::Part(why.clone()));
+                Ok(loaded)
+            }
+            (Kind::Remains(files, why), Moment::Latest) => Err(PastError::Damaged {
+                why: why.clone(),
+                last_good: self.last_good_in(files)?,
+            }),
+            (Kind::Remains(_, why), Moment::Time(_)) => Err(PastError::NotCovered(format!(
+                "{why}. Only --zxid can still name a moment, and `zebu history` shows the zxids with their times"
+            ))),
+            (Kind::Files(files), Moment::Latest) => files.load(None, report),
+            (Kind::Files(files), Moment::Zxid(zxid)) => files.load(Some(zxid), report),
             (Kind::Files(files), Moment::Time(time)) => {
-                let (zxid, warning) = files.zxid_at(time, &self.report);
-                let mut loaded = files.load(zxid, &self.report)?;
+                let (zxid, warning) = files.zxid_at(time, report)?;
+                let mut loaded = files.load(zxid, report)?;
                 if loaded.time.or(loaded.last_written).is_none_or(|last| last > time) {
                     let zxid = loaded.tree.last_zxid();
                     return Err(PastError::NotCovered(format!(
@@ -104,33 +166,16 @@ impl Source {
         }
     }
 
-    fn load_backup(&self, archive: &Archive, moment: Moment) -> Result<Loaded, PastError> {
-        let part = part_at(archive.parts(), moment)?;
-        let (fetched, files) = self.fetch(archive, part)?;
-        let (zxid, warning) = match moment {
-            Moment::Latest => (None, None),
-            Moment::Zxid(zxid) => (Some(zxid), None),
-            Moment::Time(time) => files.zxid_at(time, &self.report),
+    fn last_good_in(&self, files: &Files) -> Result<Option<Mark>, PastError> {
+        let loaded = match files.load(None, &*self.report) {
+            Err(PastError::BrokenLog { last, .. }) => files.load(Some(last), &*self.report),
+            loaded => loaded,
         };
-        // The log may go on after the end that the manifest vouches for.
-        let zxid = zxid.map_or(part.last.zxid, |zxid| zxid.min(part.last.zxid));
-        let loaded = files.load(Some(zxid), &self.report);
-        // A log that was cut short looks complete. Damage after the moment is no reason to refuse it.
-        if !loaded.as_ref().is_ok_and(|loaded| loaded.tree.last_zxid() == zxid) {
-            archive.check_content(part, &fetched)?;
+        match loaded {
+            Ok(loaded) => Ok(loaded.doubt.is_none().then(|| loaded.mark())),
+            Err(PastError::Store(error)) if error.damaged_file().is_none() => Err(error.into()),
+            Err(_) => Ok(None),
         }
-        let mut loaded = loaded?;
-        loaded.time = loaded.time.or(Some(WallMillis(part.first.time_ms)));
-        loaded.warnings.extend(warning);
-        Ok(loaded)
-    }
-
-    /// Returns the files of a part, which exist as long as the [`Fetched`] does.
-    fn fetch(&self, archive: &Archive, part: &Part) -> Result<(Fetched, Files), PastError> {
-        let fetched = archive.fetch(part, &|bytes| (self.report)(Progress::Fetched(bytes)))?;
-        let mut files = Files::open(fetched.data_dir(), None)?;
-        files.epoch = part.last.zxid.epoch();
-        Ok((fetched, files))
     }
 
     /// Passes the changes that `query` asks for to `visit`, oldest first. Gaps and damage are listed in their place, and
@@ -138,63 +183,68 @@ impl Source {
     pub fn history<B>(&self, query: &Query, visit: impl FnMut(Listed<'_>) -> ControlFlow<B>) -> ControlFlow<B> {
         let mut history = History::new(query, visit);
         let archive = match &self.kind {
-            Kind::Files(files) => return history.list(files, Zxid(i64::MAX), &self.report),
+            Kind::Files(files) if files.may_lack_log() => return history.warn(Warning::NoLog(files.path.clone())),
+            Kind::Files(files) => {
+                history.list(files, Zxid(i64::MAX), &*self.report)?;
+                return match &files.lost_log {
+                    Some(path) => history.warn(Warning::Part(format!("{} is missing", path.display()))),
+                    None => ControlFlow::Continue(()),
+                };
+            }
+            Kind::Remains(files, why) => {
+                history.list(files, Zxid(i64::MAX), &*self.report)?;
+                return history.warn(Warning::Part(why.clone()));
+            }
             Kind::Backup(archive) => archive,
         };
-        let mut previous = None;
-        for part in archive.parts() {
-            let after = previous.replace(part.last.zxid).filter(|_| !part.continues);
-            if part.until_ms.saturating_add(CLOCK_ERROR_MS_MAX) < query.times.start().0 {
-                continue;
-            }
-            if let Some(after) = after {
+        let (parts, mut end) = (archive.parts(), 0);
+        let is_near = |times: RangeInclusive<i64>| {
+            times.end().saturating_add(CLOCK_ERROR_MS_MAX) >= query.times.start().0
+                && times.start().saturating_sub(CLOCK_ERROR_MS_MAX) <= query.times.end().0
+        };
+        // A group begins with a snapshot, which is read only if the end of a session does not name its nodes.
+        for group in parts.chunk_by(|_, next| !next.has_snapshot()) {
+            let indexes = end..end + group.len();
+            end = indexes.end;
+            if let Some(previous) = parts[..indexes.start].last()
+                && !group[0].continues
+                && is_near(previous.until_ms..=group[0].first.time_ms)
+            {
                 history.warn(Warning::Gap {
-                    after,
-                    before: part.first.zxid,
+                    after: previous.last.zxid,
+                    before: group[0].first.zxid,
                 })?;
             }
-            if part.first.time_ms.saturating_sub(CLOCK_ERROR_MS_MAX) > query.times.end().0 {
-                break;
-            }
-            if part.first.zxid == part.last.zxid {
-                continue;
-            }
-            match self.fetch(archive, part) {
-                Ok((fetched, files)) => {
-                    history.list(&files, part.last.zxid, &self.report)?;
-                    if let Err(error) = archive.check_content(part, &fetched) {
-                        history.warn(Warning::Part(error.to_string()))?;
-                    }
-                }
-                Err(_) if archive.has_expired(part) => {}
-                Err(error) => history.warn(Warning::Part(error.to_string()))?,
+            if indexes.clone().any(|index| is_near(times_of(parts, index))) {
+                self.list_group(archive, indexes, &mut history)?;
             }
         }
         ControlFlow::Continue(())
     }
-}
 
-/// Returns the part of a backup that covers a moment.
-fn part_at(parts: &[Part], moment: Moment) -> Result<&Part, PastError> {
-    let has_begun = |part: &&Part| match moment {
-        Moment::Latest => true,
-        Moment::Zxid(zxid) => part.first.zxid <= zxid,
-        Moment::Time(time) => part.first.time_ms <= time.0,
-    };
-    let (begun, later) = parts.split_at(parts.iter().take_while(has_begun).count());
-    let covers = |part: &Part| match moment {
-        Moment::Latest => true,
-        Moment::Zxid(zxid) => zxid <= part.last.zxid,
-        Moment::Time(time) => time.0 <= part.until_ms || later.first().is_some_and(|next| next.continues),
-    };
-    let reason = match (begun.last(), later.first()) {
-        (Some(part), _) if covers(part) => return Ok(part),
-        (Some(part), Some(next)) => format!("has a gap between zxid {} and {}", part.last.zxid, next.first.zxid),
-        (Some(part), None) => format!("ends before it, at zxid {}", part.last.zxid),
-        (None, Some(next)) => format!("begins after it, at zxid {}", next.first.zxid),
-        (None, None) => "is empty".to_owned(),
-    };
-    Err(PastError::NotCovered(format!(
-        "the backup {reason}. `zebu backup list` shows what can be restored"
-    )))
+    fn list_group<B>(
+        &self,
+        archive: &Archive,
+        indexes: Range<usize>,
+        history: &mut History<'_, impl FnMut(Listed<'_>) -> ControlFlow<B>>,
+    ) -> ControlFlow<B> {
+        let group = &archive.parts()[indexes];
+        let last = group[group.len() - 1].last.zxid;
+        if group[0].first.zxid == last {
+            return ControlFlow::Continue(());
+        }
+        let (disk, mut found, mut problems) = (Reader::new(archive, &self.report).disk(), Vec::new(), Vec::new());
+        for part in group {
+            let checked = archive.files(part, disk.clone()).and_then(|files| {
+                let checked = files.check_log(part, Depth::Contents);
+                found.push(files);
+                checked
+            });
+            problems.extend(checked.err().filter(|_| !archive.has_expired(part)));
+        }
+        history.list(&Files::of_backup(archive.target(), &found), last, &*self.report)?;
+        problems
+            .into_iter()
+            .try_for_each(|error| history.warn(Warning::Part(error.to_string())))
+    }
 }

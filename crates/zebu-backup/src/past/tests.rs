@@ -289,11 +289,84 @@ fn damage_matters_only_to_the_moments_that_need_the_file() {
 }
 
 #[test]
+fn log_that_cannot_be_opened_is_not_the_end_of_the_history() {
+    let data = five_steps();
+    data.snapshot(0, 0).log(1, 2).log(3, 4);
+    let source = Source::of_path(data.dir.path(), None).unwrap();
+    // Unlike missing rights, a link to itself also stops root.
+    fs::remove_file(data.file("log.3")).unwrap();
+    std::os::unix::fs::symlink("log.3", data.file("log.3")).unwrap();
+    let error = source.load(Moment::Latest).err().unwrap();
+    assert!(
+        error.last_good().is_none() && error.to_string().contains("log.3"),
+        "{error}"
+    );
+}
+
+#[test]
 fn missing_newest_log_is_noticed() {
     let data = five_steps();
     data.snapshot(0, 0).log(1, 2).log(3, 4);
     fs::remove_file(data.file("log.3")).unwrap();
     data.check(Moment::Latest, "] LostLog");
+}
+
+#[test]
+fn markers_count_in_a_directory_of_any_name() {
+    let data = five_steps();
+    data.snapshot(0, 0).log(1, 2).snapshot(2, 2).log(3, 4);
+    let moved = data.dir.path().join("before");
+    fs::rename(data.dir.path().join("version-2"), &moved).unwrap();
+    assert_eq!(describe(&moved, Moment::Latest), "[b c]");
+    fs::File::options()
+        .write(true)
+        .open(moved.join("log.3"))
+        .unwrap()
+        .set_len(20)
+        .unwrap();
+    assert!(describe(&moved, Moment::Latest).starts_with("[a b] ShortLog"));
+    fs::remove_file(moved.join("log.3")).unwrap();
+    assert!(describe(&moved, Moment::Latest).starts_with("[a b] LostLog"));
+    assert_eq!(history(&moved, "/a"), "Created/a damage");
+    fs::remove_file(moved.join("log.1")).unwrap();
+    Source::of_path(&moved, None).unwrap().check_has_log().unwrap_err();
+}
+
+#[test]
+fn java_directory_without_a_log_is_not_taken_for_the_newest_data() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::copy(
+        java("3.9.4-plain/version-2/snapshot.1e"),
+        dir.path().join("snapshot.1e"),
+    )
+    .unwrap();
+    assert!(describe(dir.path(), Moment::Latest).contains("] NoLog"));
+    assert!(describe(&dir.path().join("snapshot.1e"), Moment::Latest).ends_with(']'));
+    assert_eq!(history(dir.path(), "/"), "damage");
+}
+
+#[test]
+fn one_wrong_moment_of_the_clock_hides_no_later_change() {
+    let data = Data::new(&[
+        (1, 1000, "+/a"),
+        (2, 3_602_000, "+/b"),
+        (3, 3000, "+/c"),
+        (4, 4000, "+/d"),
+    ]);
+    data.snapshot(0, 0).log(1, 1).log(2, 4);
+    data.check(time(3500), "[a b c]");
+    data.check(time(2500), "--zxid 0x1 or --zxid 0x2");
+}
+
+#[test]
+fn inner_folder_of_a_data_directory_is_no_target() {
+    let dir = tempfile::tempdir().unwrap();
+    fs::create_dir(dir.path().join("version-2")).unwrap();
+    std::os::unix::fs::symlink("version-2", dir.path().join("link")).unwrap();
+    for name in ["version-2", "version-2/.", "new/version-2/", "link"] {
+        let checked = NewDirectory::check(&dir.path().join(name));
+        assert!(matches!(checked, Err(PastError::InnerDirectory(_))), "{name}");
+    }
 }
 
 #[test]
@@ -344,7 +417,7 @@ fn directories_of_java_releases_have_every_moment_and_change() {
 fn restored_directory_has_ttl_nodes_and_containers_but_no_sessions() {
     let load = |dir: &Path| Source::of_path(dir, None).unwrap().load(Moment::Latest).unwrap();
     let mut tree = load(&java("3.9.4-snappy")).tree;
-    let restored = Restored::prepare(&mut tree, Epoch(200_000));
+    let restored = Restored::prepare(&mut tree, Epoch(200_000), None);
     assert_eq!((restored.sessions, restored.ephemerals), (2, 1));
     let dir = tempfile::tempdir().unwrap();
     let leftover = dir.path().join("zebu-tmp.restore/version-2");
@@ -357,13 +430,19 @@ fn restored_directory_has_ttl_nodes_and_containers_but_no_sessions() {
     let late = NewDirectory::check(dir.path()).unwrap();
     NewDirectory::check(dir.path())
         .unwrap()
-        .write(&mut tree, &|_| ())
+        .write(&mut tree, &restored, &|_| ())
         .unwrap();
-    late.write(&mut Tree::new(Settings::default()), &|_| ()).unwrap_err();
+    late.write(&mut Tree::new(Settings::default()), &restored, &|_| ())
+        .unwrap_err();
     let loaded = load(dir.path());
     assert_eq!(
         (loaded.tree.last_zxid(), loaded.tree.sessions().count()),
         (restored.zxid, 0)
+    );
+    assert!(loaded.doubt.is_none());
+    assert_eq!(
+        Source::of_path(dir.path(), None).unwrap().ensemble(),
+        Some(restored.ensemble)
     );
     let owners = ["/ttl", "/kept", "/e"].map(|path| Some(loaded.subtree(path)?.nodes[0].owner));
     assert_eq!(owners, [Some(Owner::Ttl(3_600_000)), Some(Owner::Container), None]);

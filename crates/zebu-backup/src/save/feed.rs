@@ -10,7 +10,8 @@ use zebu_proto::txn::{TxnHeader, TxnRecord};
 use zebu_tree::Tree;
 
 use super::Metrics;
-use crate::archive::LastTxn;
+use super::clock::steady_ms;
+use crate::archive::{Identity, LastTxn};
 
 /// Most bytes that wait for the store: four minutes of 5,000 small writes a second. At the limit the feed disconnects,
 /// so that nothing piles up on the leader, and resumes when half is stored.
@@ -23,25 +24,31 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// Why a connection has ended. The feed treats all causes alike.
 pub(super) type Ended = Box<dyn std::error::Error>;
 
+/// Times are those of [`steady_ms`].
 pub(super) enum Event {
+    /// A connection to a leader begins. A zebu leader names its ensemble.
+    Leader(Option<Identity>),
     /// The quorum addresses of the ensemble.
     Servers(Vec<String>),
     /// A committed state that was current at this time. Nothing is known about its relation to earlier events.
     Tree(Box<Tree>, i64),
-    /// Committed transactions that directly follow the last event, or the position at which the feed began.
-    Txns(Vec<Vec<u8>>),
+    /// Committed transactions that directly follow the last event, or the position at which the feed began, and when
+    /// they were received.
+    Txns(Vec<Vec<u8>>, i64),
     /// Nothing more was committed until this time.
     Current(i64),
     /// An attempt has failed. The feed tries again.
     Failed(String),
+    /// The history cannot be continued. The feed asks for the whole tree.
+    Broken(String),
 }
 
 impl Event {
     fn bytes(&self) -> usize {
         match self {
-            Self::Txns(txns) => txns.iter().map(|txn| txn.len() + ENTRY_BYTES).sum(),
-            Self::Failed(text) => text.len() + ENTRY_BYTES,
-            Self::Servers(_) | Self::Tree(..) | Self::Current(_) => ENTRY_BYTES,
+            Self::Txns(txns, _) => txns.iter().map(|txn| txn.len() + ENTRY_BYTES).sum(),
+            Self::Failed(text) | Self::Broken(text) => text.len() + ENTRY_BYTES,
+            Self::Leader(_) | Self::Servers(_) | Self::Tree(..) | Self::Current(_) => ENTRY_BYTES,
         }
     }
 }
@@ -56,6 +63,8 @@ pub(super) enum Position {
         zxid: Zxid,
         digest: u64,
     },
+    /// A tree has shown that the servers have this history, and transactions after this zxid.
+    After(Zxid),
 }
 
 impl Position {
@@ -66,11 +75,12 @@ impl Position {
         }
     }
 
-    /// Returns the zxid before the last transaction, or `None` if there is no such transaction to ask for.
+    /// Returns the zxid after which transactions are asked for, or `None` if none could prove the position.
     pub(super) fn before(self) -> Option<Zxid> {
         match self {
             Self::Txn(last) => Some(last.after),
             Self::Snapshot { zxid, .. } => (zxid.counter() > 0).then(|| Zxid(zxid.0 - 1)),
+            Self::After(zxid) => Some(zxid),
         }
     }
 
@@ -79,6 +89,7 @@ impl Position {
             Self::Txn(last) => last == identify(last.after, txn),
             Self::Snapshot { zxid, digest } => TxnRecord::decode(txn)
                 .is_ok_and(|txn| txn.header.zxid == zxid && txn.digest.is_some_and(|found| found.tree == digest)),
+            Self::After(_) => false,
         }
     }
 }
@@ -114,7 +125,9 @@ impl Feed {
             let mut pause = PAUSE_MIN;
             while Arc::strong_count(&outlet.load) > 1 {
                 if outlet.load.bytes.load(Relaxed) < QUEUE_BYTES_MAX / 2 && !outlet.load.has_tree.load(Relaxed) {
-                    let ended = connect(&mut outlet);
+                    let had_position = outlet.position.is_some();
+                    let ended = connect(&mut outlet).to_string();
+                    let is_broken = had_position && outlet.position.is_none();
                     let was_connected = outlet.metrics.is_connected.swap(false, Relaxed);
                     // Grow slowly: after an election, a Java leader remembers only its last 500 transactions.
                     pause = if was_connected {
@@ -123,7 +136,11 @@ impl Feed {
                         (pause + pause / 20).min(PAUSE_MAX)
                     };
                     // The loop notices a full or closed queue.
-                    let _ = outlet.send(Event::Failed(ended.to_string()));
+                    let _ = outlet.send(if is_broken {
+                        Event::Broken(ended)
+                    } else {
+                        Event::Failed(ended)
+                    });
                 }
                 std::thread::sleep(pause);
             }
@@ -180,8 +197,8 @@ impl Outlet {
                 self.position = Some(Position::of_tree(tree));
                 self.load.has_tree.store(true, Relaxed);
             }
-            Event::Txns(_) | Event::Current(_) => self.metrics.is_connected.store(true, Relaxed),
-            Event::Servers(_) | Event::Failed(_) => {}
+            Event::Txns(..) | Event::Current(_) => self.metrics.is_connected.store(true, Relaxed),
+            Event::Leader(_) | Event::Servers(_) | Event::Failed(_) | Event::Broken(_) => {}
         }
         let queued = self.load.bytes.fetch_add(event.bytes(), Relaxed);
         self.sender.send(event).map_err(|_| "the backup has ended")?;
@@ -196,7 +213,7 @@ impl Outlet {
         let Some(last) = batch.txns.last() else { return Ok(()) };
         self.position = Some(Position::Txn(identify(batch.before_last, last)));
         batch.bytes = 0;
-        self.send(Event::Txns(std::mem::take(&mut batch.txns)))
+        self.send(Event::Txns(std::mem::take(&mut batch.txns), steady_ms()))
     }
 
     /// Makes the next attempt ask for the whole tree.
@@ -238,7 +255,7 @@ mod tests {
     #[test]
     fn full_queue_ends_the_connection_without_waiting_or_losing_an_event() {
         let (feed, mut outlet) = Feed::pair(None, Arc::default());
-        outlet.send(Event::Txns(vec![vec![0; QUEUE_BYTES_MAX]])).unwrap();
+        outlet.send(Event::Txns(vec![vec![0; QUEUE_BYTES_MAX]], 0)).unwrap();
         assert!(outlet.send(Event::Current(1)).is_err());
         assert_eq!(std::iter::from_fn(|| feed.next(Duration::ZERO)).count(), 2);
         outlet.send(Event::Current(2)).unwrap();

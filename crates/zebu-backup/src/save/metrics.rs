@@ -9,12 +9,12 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64};
 
 use zebu_http::{HttpThread, Limits, Protection, Request, Response, Service, StatusCode};
 
-use super::now_ms;
+use super::clock::steady_ms;
 
 /// Counters and gauges of a backup.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    /// Time until which all changes are in the target. 0 before the backup runs.
+    /// The [`steady_ms`] until which all changes are in the target. No step of a clock can hide a lag.
     pub(super) until_ms: AtomicI64,
     pub(super) is_connected: AtomicBool,
     pub(super) last_zxid: AtomicI64,
@@ -48,10 +48,7 @@ impl Metrics {
     }
 
     fn text(&self) -> String {
-        let lag_ms = match self.until_ms.load(Relaxed) {
-            0 => 0,
-            until_ms => now_ms().saturating_sub(until_ms).max(0),
-        };
+        let lag_ms = steady_ms().saturating_sub(self.until_ms.load(Relaxed)).max(0);
         let count = |counter: &AtomicU64| counter.load(Relaxed).to_string();
         [
             (
@@ -103,5 +100,74 @@ impl Service for Metrics {
             "/metrics" => Response::text(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", self.text()),
             _ => Response::empty(StatusCode::NOT_FOUND),
         }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::{Duration, Instant};
+
+    use zebu_config::{Config, SystemProperties};
+    use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
+    use zebu_proto::{Epoch, SessionId, WallMillis, Xid};
+    use zebu_store::{RealDisk, Store, StoreOptions};
+    use zebu_tree::{Settings, Tree};
+
+    use super::*;
+    use crate::archive::Target;
+    use crate::past::{NewDirectory, Restored};
+    use crate::save::Save;
+
+    #[test]
+    fn lag_rises_without_servers_after_a_transaction_from_the_future() {
+        let (dir, mut tree) = (tempfile::tempdir().unwrap(), Tree::new(Settings::default()));
+        let (data, file) = (dir.path().join("data"), dir.path().join("zoo.cfg"));
+        let restored = Restored::prepare(&mut tree, Epoch(1), None);
+        NewDirectory::check(&data)
+            .unwrap()
+            .write(&mut tree, &restored, &|_| ())
+            .unwrap();
+        std::fs::write(&file, format!("dataDir={}\nclientPort=0", data.display())).unwrap();
+        let save = Save {
+            config: Arc::new(Config::load_for_backup(&file, &SystemProperties::default()).unwrap()),
+            target: Target::Folder(dir.path().join("backup")),
+            follows: true,
+            keep: None,
+            snapshot_every: Duration::MAX,
+            has_moved: false,
+            stop: Arc::default(),
+            metrics: Arc::default(),
+        };
+        let shows = |line: &str| {
+            let began = Instant::now();
+            while !save.metrics.text().contains(line) && began.elapsed() < Duration::from_mins(1) {
+                std::thread::sleep(Duration::from_millis(10));
+            }
+            save.metrics.text().contains(line)
+        };
+        let txn = Txn::CreateSession { timeout_ms: 1 };
+        let header = TxnHeader {
+            session: SessionId(1),
+            cxid: Xid(0),
+            zxid: restored.zxid.next(),
+            time: WallMillis(jiff::Timestamp::now().as_millisecond() + 3_600_000),
+            op: txn.op(),
+        };
+        let digest = None;
+        let (has_risen, part) = std::thread::scope(|scope| {
+            let saving = scope.spawn(|| save.run());
+            shows("snapshots_total 1");
+            let store = Store::open(Arc::new(RealDisk), StoreOptions::new(&data)).unwrap();
+            let mut log = store.log_writer(restored.zxid);
+            log.append(header.zxid, &TxnRecord { header, txn, digest }.to_vec())
+                .unwrap();
+            log.flush().unwrap();
+            shows(&format!("last_zxid {}", header.zxid.0));
+            std::fs::rename(&data, dir.path().join("gone")).unwrap();
+            let has_risen = shows("lag_seconds 2.");
+            save.stop.store(true, Relaxed);
+            (has_risen, saving.join().unwrap().unwrap())
+        });
+        assert!(has_risen && part.last.zxid == header.zxid && part.until_ms < header.time.0);
     }
 }

@@ -4,13 +4,16 @@
 //! transactions, as an `observer` or from a `standalone` server's files. The `recorder` applies them to a tree of its
 //! own, and writes them to the target.
 
+mod clock;
 mod feed;
 mod metrics;
 mod observer;
 mod origin;
 mod recorder;
 mod standalone;
+mod store;
 mod synchronization;
+pub(crate) mod thinning;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -35,6 +38,8 @@ pub struct Save {
     pub keep: Option<Duration>,
     /// Age of a part after which the next transaction begins a new one.
     pub snapshot_every: Duration,
+    /// Whether the user says that the servers of the backup have new addresses, or a new data directory.
+    pub has_moved: bool,
     /// Set this flag to store what was received, and return.
     pub stop: Arc<AtomicBool>,
     /// Shows the state of the work.
@@ -66,6 +71,10 @@ pub enum SaveError {
         "{target} has the backup of another ensemble, or the servers' data was wiped or set back: {why}. Nothing was overwritten; save to a new target"
     )]
     OtherEnsemble { target: Target, why: String },
+    #[error(
+        "{target} has the backup of {place}, and these servers are another ensemble, a copy or a drill. Nothing was overwritten; save to a new target, or give --moved if they replace those servers"
+    )]
+    OtherPlace { target: Target, place: String },
     #[error("stopped before anything was saved")]
     Stopped,
 }
@@ -73,7 +82,3 @@ pub enum SaveError {
 /// Maximum length of a transaction or a node. The servers' `jute.maxbuffer` is often unknown on the backup's machine.
 /// Memory is allocated only for bytes that have arrived.
 const RECORD_BYTES_MAX: usize = 1 << 30;
-
-fn now_ms() -> i64 {
-    jiff::Timestamp::now().as_millisecond()
-}

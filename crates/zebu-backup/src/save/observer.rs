@@ -23,16 +23,18 @@ use zebu_link::names::Names;
 use zebu_link::protection::{Protection, SetupError};
 use zebu_link::transport::Transport;
 use zebu_proto::quorum::{
-    ConfigVersion, HostPort, LeaderMessage, LearnerInfo, LearnerMessage, MemberAddress, QuorumConfig, QuorumPacket,
-    SnapshotPart, SnapshotStream,
+    ConfigVersion, HostPort, Introduction, LeaderMessage, LearnerInfo, LearnerMessage, MemberAddress, QuorumConfig,
+    QuorumPacket, SnapshotPart, SnapshotStream,
 };
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::{Loader, Settings, Tree};
 
+use super::RECORD_BYTES_MAX;
+use super::clock::steady_ms;
 use super::feed::{Ended, Event, Outlet, Position};
 use super::synchronization::{OTHER_HISTORY, Synchronization};
-use super::{RECORD_BYTES_MAX, now_ms};
+use crate::archive::Identity;
 
 /// The last zxid of a learner without data. Every leader answers it with SNAP.
 const NO_HISTORY: Zxid = Zxid(-1);
@@ -139,7 +141,9 @@ impl Observer {
         epoch: Epoch,
         outlet: &mut Outlet,
     ) -> Result<Infallible, Ended> {
-        let asked_ms = now_ms();
+        let asked_ms = steady_ms();
+        outlet.send(Event::Leader(link.ensemble))?;
+        self.name_servers(outlet)?;
         let mut sync = link.synchronize(epoch, outlet).await?;
         let ack = || LearnerMessage::Ack {
             zxid: Zxid::epoch_start(epoch),
@@ -194,6 +198,10 @@ impl Observer {
         self.learned = quorum_ports(&list)
             .filter(|place| !place.is_wildcard() && !self.configured.contains(place))
             .collect();
+        self.name_servers(outlet)
+    }
+
+    fn name_servers(&self, outlet: &mut Outlet) -> Result<(), Ended> {
         let all = self
             .configured
             .iter()
@@ -235,16 +243,27 @@ impl Dialler {
             transport,
             buffer: received.as_slice().into(),
             silence_max: self.init_limit,
-            quiet_ms: 0,
+            quiet_ms: i64::MIN,
+            ensemble: None,
         };
-        let info = LearnerInfo::new(Sid(fastrand::i64(BACKUP_SIDS)), ConfigVersion(0));
+        // A zebu leader answers an introduction with the identity of its ensemble.
+        let info = LearnerInfo {
+            introduction: Some(Introduction {
+                last_zxid: Zxid::ZERO,
+                identity: None,
+            }),
+            ..LearnerInfo::new(Sid(fastrand::i64(BACKUP_SIDS)), ConfigVersion(0))
+        };
         link.send(LearnerMessage::ObserverInfo {
             accepted_epoch: Epoch(0),
             info,
         })
         .await?;
         match link.next().await? {
-            LeaderMessage::LeaderInfo { epoch, .. } => Ok((link, epoch)),
+            LeaderMessage::LeaderInfo { epoch, testimony, .. } => {
+                link.ensemble = testimony.map(|testimony| testimony.identity.into());
+                Ok((link, epoch))
+            }
             _ => Err(io::Error::other("the answer is not that of a leader")),
         }
     }
@@ -257,6 +276,7 @@ struct Link {
     silence_max: Duration,
     /// The last time at which the socket was empty. Later packets were sent after it, however late they are read.
     quiet_ms: i64,
+    ensemble: Option<Identity>,
 }
 
 impl Link {
@@ -269,12 +289,12 @@ impl Link {
         .await?;
         loop {
             match (self.next().await?, outlet.position) {
-                (LeaderMessage::Ping { .. }, _) => {}
+                (LeaderMessage::Ping { .. } | LeaderMessage::LeaderInfo { .. }, _) => {}
                 (LeaderMessage::Diff { .. }, Some(position)) => {
                     return Ok(Synchronization::after_diff(epoch, position));
                 }
                 (LeaderMessage::Snap { zxid }, _) => {
-                    let time_ms = now_ms();
+                    let time_ms = steady_ms();
                     let tree = self.receive_tree(zxid, outlet).await;
                     if tree.as_ref().is_err_and(|error| !error.is::<io::Error>()) {
                         self.transport.shutdown().await?;
@@ -336,7 +356,7 @@ impl Link {
     async fn read(&mut self) -> io::Result<usize> {
         self.buffer.reserve(READ_BYTES);
         // Count steps instead of reading the clock again: this process may be suspended while packets wait.
-        let (since, since_ms) = (Instant::now(), now_ms());
+        let (since, since_ms) = (Instant::now(), steady_ms());
         for began_ms in (since_ms..)
             .step_by(QUIET_STEP_MS.into())
             .take_while(|_| since.elapsed() < self.silence_max)

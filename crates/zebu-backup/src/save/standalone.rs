@@ -14,9 +14,10 @@ use zebu_config::Config;
 use zebu_proto::Zxid;
 use zebu_store::{LogTail, RealDisk};
 
-use super::feed::{Batch, Ended, Event, Outlet};
+use super::RECORD_BYTES_MAX;
+use super::clock::steady_ms;
+use super::feed::{Batch, Ended, Event, Outlet, Position};
 use super::synchronization::OTHER_HISTORY;
-use super::{RECORD_BYTES_MAX, now_ms};
 use crate::past::{Doubt, Moment, Progress, Source};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -31,6 +32,10 @@ pub(super) fn follow(config: &Config, outlet: &mut Outlet) -> Result<Infallible,
         .position
         .and_then(|position| Some((position, position.before()?)))
     {
+        Some((Position::After(zxid), _)) => match tail_after(zxid).next() {
+            Ok(Some(_)) => (zxid, tail_after(zxid)),
+            _ => return Err(outlet.start_over(OTHER_HISTORY)),
+        },
         Some((position, before)) => {
             let mut tail = tail_after(before);
             match tail.next() {
@@ -42,7 +47,7 @@ pub(super) fn follow(config: &Config, outlet: &mut Outlet) -> Result<Infallible,
     };
     let mut batch = Batch::after(last);
     loop {
-        let time_ms = now_ms();
+        let time_ms = steady_ms();
         let before = std::mem::replace(&mut snapshots, numbered(&snapshot_dir, "snapshot.")?);
         if !before.is_empty() && before.is_disjoint(&snapshots) {
             return Err("the server's files were replaced".into());
@@ -72,8 +77,9 @@ pub(super) fn follow(config: &Config, outlet: &mut Outlet) -> Result<Infallible,
 
 /// Queues the newest tree, and returns its zxid.
 fn load(config: &Config, log_dir: &Path, outlet: &mut Outlet) -> Result<Zxid, Ended> {
-    let (began_ms, metrics) = (now_ms(), outlet.metrics.clone());
-    let source = Source::of_path(&config.data_dir, Some(&config.data_log_dir))?;
+    let (began_ms, metrics) = (steady_ms(), outlet.metrics.clone());
+    let began = jiff::Timestamp::now();
+    let source = Source::of_server(&config.data_dir, &config.data_log_dir)?;
     let source = source.with_progress(move |(Progress::Read(bytes) | Progress::Fetched(bytes))| {
         metrics.tree_bytes_read.fetch_add(bytes, Relaxed);
     });
@@ -89,10 +95,12 @@ fn load(config: &Config, log_dir: &Path, outlet: &mut Outlet) -> Result<Zxid, En
     }
     sync_log(log_dir)?;
     let zxid = loaded.tree.last_zxid();
-    outlet.send(Event::Tree(
-        Box::new(loaded.tree),
-        loaded.time.map_or(began_ms, |time| time.0.max(began_ms)),
-    ))?;
+    // The tree may have transactions from the time while it was loaded.
+    let later_ms = loaded
+        .time
+        .map_or(0, |time| time.0.saturating_sub(began.as_millisecond()));
+    let time_ms = began_ms.saturating_add(later_ms).clamp(began_ms, steady_ms());
+    outlet.send(Event::Tree(Box::new(loaded.tree), time_ms))?;
     Ok(zxid)
 }
 

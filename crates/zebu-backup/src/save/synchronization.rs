@@ -16,6 +16,7 @@ use zebu_proto::{Epoch, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::follows;
 
+use super::clock::steady_ms;
 use super::feed::{Batch, Ended, Event, Outlet, Position, QUEUE_BYTES_MAX};
 
 pub(super) const OTHER_HISTORY: &str = "the server does not have the backup's last transaction";
@@ -31,7 +32,7 @@ pub(super) struct Synchronization {
 }
 
 enum Stage {
-    /// The first transaction must be the last one that the backup has.
+    /// The first transaction must be the last one that the backup has, or follow a [`Position::After`].
     Comparing(Position),
     /// The tree, and the time of its state.
     Completing(Box<Tree>, i64),
@@ -75,7 +76,7 @@ impl Synchronization {
                 self.commit(zxid, txn, outlet)
             }
             LeaderMessage::UpToDate => self.finish(outlet),
-            LeaderMessage::NewLeader { .. } | LeaderMessage::Ping { .. } => Ok(()),
+            LeaderMessage::NewLeader { .. } | LeaderMessage::Ping { .. } | LeaderMessage::LeaderInfo { .. } => Ok(()),
             other => Err(format!("unexpected packet {}", other.packet_type().name()).into()),
         }
     }
@@ -96,6 +97,11 @@ impl Synchronization {
     fn commit(&mut self, zxid: Zxid, txn: Vec<u8>, outlet: &mut Outlet) -> Result<(), Ended> {
         match &mut self.stage {
             Stage::Comparing(position) if position.is_at(&txn) => self.stage = Stage::Continuing(Batch::after(zxid)),
+            Stage::Comparing(Position::After(last)) if follows(*last, zxid) => {
+                let mut batch = Batch::after(*last);
+                batch.push(zxid, txn);
+                self.stage = Stage::Continuing(batch);
+            }
             Stage::Comparing(_) => return Err(outlet.start_over(OTHER_HISTORY)),
             // A Java leader repeats what it committed between choosing SNAP and sending the tree.
             Stage::Completing(tree, _) if zxid <= tree.last_zxid() => {}
@@ -105,7 +111,7 @@ impl Synchronization {
                 tree.apply(&record, &mut ());
                 let verdict = tree.verify(&record);
                 tree.note_verdict(verdict);
-                *time_ms = record.header.time.0.max(*time_ms);
+                *time_ms = steady_ms();
             }
             Stage::Continuing(batch) if follows(batch.last, zxid) => batch.push(zxid, txn),
             _ => return Err(outlet.start_over(format_args!("transactions before {zxid} are missing"))),
@@ -186,7 +192,7 @@ mod tests {
         }
         let zxids = std::iter::from_fn(|| feed.next(Duration::ZERO)).flat_map(|event| match event {
             Event::Tree(tree, _) => vec![tree.last_zxid().0],
-            Event::Txns(txns) => txns
+            Event::Txns(txns, _) => txns
                 .iter()
                 .map(|txn| TxnRecord::decode(txn).unwrap().header.zxid.0)
                 .collect(),
@@ -211,6 +217,14 @@ mod tests {
         assert_eq!(passed(diff(0), &[UP_TO_DATE]), None);
         assert_eq!(passed(diff(0), &[OLD + 5, OLD + 7]), None);
         assert_eq!(passed(diff(0), &[OLD + 5, NEW + 2]), None);
+    }
+
+    #[test]
+    fn snapshot_without_a_last_transaction_is_continued_only_by_the_next_one() {
+        let after = || Synchronization::after_diff(Epoch(2), Position::After(Zxid(OLD)));
+        assert_eq!(passed(after(), &[NEW + 1, UP_TO_DATE]), Some(vec![NEW + 1]));
+        assert_eq!(passed(after(), &[NEW + 2]), None);
+        assert_eq!(passed(after(), &[UP_TO_DATE]), None);
     }
 
     #[test]

@@ -19,7 +19,7 @@ use crate::common::protection::ProtectionOptions;
 pub(crate) struct Defines {
     /// A system property of the Java server, or a key of zoo.cfg; may be repeated.
     #[arg(short = 'D', value_name = "NAME=VALUE")]
-    define: Vec<String>,
+    pub(crate) define: Vec<String>,
 }
 
 impl Defines {

@@ -130,9 +130,11 @@ pub(crate) struct Reading {
 impl Reading {
     fn open(from: &str, log_dir: Option<&Path>, store: &StoreAccess) -> Result<Self, Failure> {
         let source = Source::open(from, log_dir, store.options()).map_err(failed)?;
-        if let Some(warning) = source.check_has_log().map_err(failed)? {
-            note(format_args!("warning: {warning}"));
-        }
+        Self::of(source)
+    }
+
+    pub(crate) fn of(source: Source) -> Result<Self, Failure> {
+        source.check_has_log().map_err(failed)?;
         let bar = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear);
         let (shown, bytes, records) = (bar.clone(), AtomicU64::new(0), AtomicU64::new(0));
         let add = |total: &AtomicU64, more| total.fetch_add(more, Ordering::Relaxed) + more;
@@ -147,15 +149,29 @@ impl Reading {
 
     /// Loads a tree, and prints the warnings.
     pub(crate) fn load(&self, options: &MomentOptions) -> Result<Loaded, Failure> {
-        let explain = |error: PastError| failed(format_args!("{error}{}", options.asked()));
+        self.conclude(self.source.load(options.moment()), options)
+    }
+
+    /// Like [`Reading::load`], but after damage takes the last good moment. Also returns the damage.
+    pub(crate) fn load_what_is_left(&self, options: &MomentOptions) -> Result<(Loaded, Option<String>), Failure> {
         let loaded = self.source.load(options.moment());
+        let damage = loaded
+            .as_ref()
+            .err()
+            .and_then(|error| Some((error.last_good()?, error.to_string())));
+        match damage {
+            Some((zxid, why)) => Ok((self.conclude(self.source.load(Moment::Zxid(zxid)), options)?, Some(why))),
+            None => Ok((self.conclude(loaded, options)?, None)),
+        }
+    }
+
+    fn conclude(&self, loaded: Result<Loaded, PastError>, options: &MomentOptions) -> Result<Loaded, Failure> {
+        let explain = |error: PastError| failed(format_args!("{error}{}", options.asked()));
         self.bar.finish_and_clear();
         let loaded = loaded.map_err(explain)?;
         let now_ms = Timestamp::now().as_millisecond().max(loaded.time.unwrap_or_default().0);
-        if options
-            .time
-            .is_some_and(|time| time.0 > now_ms.saturating_add(CLOCK_AHEAD_MS_MAX))
-        {
+        let is_future = |time: WallMillis| time.0 > now_ms.saturating_add(CLOCK_AHEAD_MS_MAX);
+        if options.time.is_some_and(is_future) && !self.source.knows_its_end() {
             return Err(explain(PastError::NotCovered(
                 "it is in the future; check the date and the time zone".into(),
             )));

@@ -1,7 +1,7 @@
 //! `zebu backup` with real servers and a folder. `cargo xtask backup` adds load, Java servers and S3.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -81,6 +81,25 @@ impl Site {
         zxid + 1
     }
 
+    /// Deletes what [`Site::write`] has created, and returns the last zxid.
+    fn delete(&self, name: &str) -> i64 {
+        let mut session = Session::new(ports::loopback(self.port), 10_000);
+        let zxid = session.ask(&Op::delete(format!("/{name}0"), -1)).zxid;
+        session.close().unwrap();
+        zxid + 1
+    }
+
+    /// Returns the children of the root.
+    fn names(&self) -> String {
+        let output = self.zebu(&format!("shell -s 127.0.0.1:{} ls /", self.port)).output();
+        String::from_utf8(output.unwrap().stdout).unwrap().trim().to_owned()
+    }
+
+    fn configure(&self, line: &str) {
+        let config = fs::read_to_string(self.path("zoo.cfg")).unwrap();
+        fs::write(self.path("zoo.cfg"), format!("{config}{line}\n")).unwrap();
+    }
+
     fn zebu(&self, arguments: &str) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
         command
@@ -141,6 +160,17 @@ impl Site {
         files.sort();
         files
     }
+}
+
+fn copy(from: &Path, to: &Path) {
+    assert!(
+        Command::new("cp")
+            .arg("-R")
+            .args([from, to])
+            .status()
+            .unwrap()
+            .success()
+    );
 }
 
 #[test]
@@ -221,6 +251,225 @@ fn backup_continues_after_a_gap_when_its_server_is_restored() {
         assert_eq!(site.count("gaps"), 1);
         site.expect("backup verify backup", 0, " 6 nodes");
     }
+}
+
+#[test]
+fn backup_continues_after_the_only_top_node_was_deleted_and_restored() {
+    for kind in [Kind::Standalone, Kind::Leader] {
+        let mut site = Site::new(kind);
+        let good = site.write("a", 1);
+        let mut backup = site.follow("");
+        site.await_stored(&mut backup, good);
+        site.await_stored(&mut backup, site.delete("a"));
+        site.server = None;
+        site.expect(
+            &format!("restore --from backup --zxid {good:#x} --config zoo.cfg"),
+            0,
+            "",
+        );
+        site.restart();
+        site.await_stored(&mut backup, site.write("b", 1));
+        site.expect("shell --from backup ls /", 0, "[a0, b0, zookeeper]");
+    }
+}
+
+#[test]
+fn drill_takes_over_the_backup_only_if_the_user_says_that_the_servers_have_moved() {
+    for kind in [Kind::Standalone, Kind::Leader] {
+        let real = Site::new(kind);
+        real.write("a", 1);
+        real.expect(SAVE, 0, "saved");
+        let (files, backup) = (real.files(), real.path("backup").display().to_string());
+        let save = format!("backup save --config zoo.cfg --to {backup}");
+        let mut drills = [Kind::Standalone, Kind::Leader].map(Site::new);
+        for drill in &mut drills {
+            drill.server = None;
+            drill.expect(&format!("restore --from {backup} --config zoo.cfg"), 0, "");
+            drill.restart();
+            drill.write("drill", 1);
+            drill.expect(&save, 1, "--moved");
+            drill.expect(&format!("{save} --follow"), 1, "--moved");
+        }
+        assert!(files == real.files());
+        real.expect(SAVE, 0, "saved");
+        drills[1].expect(&format!("{save} --moved"), 0, "saved 6 nodes");
+        drills[1].expect(&save, 0, "saved 6 nodes");
+    }
+}
+
+#[test]
+fn ensemble_is_followed_to_new_addresses_once_the_old_ones_are_silent() {
+    let (mut old, mut new) = (Site::new(Kind::Leader), Site::new(Kind::Leader));
+    old.write("a", 1);
+    old.expect(SAVE, 0, "saved");
+    old.delete("a");
+    new.wipe();
+    copy(&old.path("data"), &new.path("data"));
+    new.restart();
+    let save = format!("backup save --config zoo.cfg --to {}", old.path("backup").display());
+    new.expect(&save, 1, "--moved");
+    old.server = None;
+    new.expect(&save, 0, "saved 4 nodes");
+}
+
+#[test]
+fn wiped_ensemble_is_recognized_by_its_identity_although_all_its_nodes_are_newer() {
+    let mut site = Site::new(Kind::Leader);
+    site.write("a", 1);
+    site.expect(SAVE, 0, "saved");
+    site.wipe();
+    site.restart();
+    site.restart();
+    site.write("b", 1);
+    site.expect(SAVE, 1, "its id is");
+}
+
+#[test]
+fn restarts_before_the_first_transaction_and_single_copies_in_between_leave_no_gap() {
+    for kind in [Kind::Standalone, Kind::Leader] {
+        let mut site = Site::new(kind);
+        for _ in 0..2 {
+            let mut backup = site.follow("");
+            backup.wait_until(PATIENCE, || site.list()["parts"].is_array()).unwrap();
+            backup.stop(PATIENCE).unwrap();
+            site.restart();
+        }
+        let zxid = site.write("a", 1);
+        site.await_stored(&mut site.follow(""), zxid);
+        site.write("b", 1);
+        site.expect(SAVE, 0, "saved 6 nodes");
+        let zxid = site.write("c", 1);
+        site.await_stored(&mut site.follow(""), zxid);
+        assert_eq!(site.count("gaps"), 0, "{}", site.list());
+        site.expect("backup verify backup", 0, "9 transactions");
+    }
+}
+
+#[test]
+fn files_of_a_save_belong_to_the_owner_of_the_target() {
+    let site = Site::new(Kind::Standalone);
+    fs::create_dir(site.path("backup")).unwrap();
+    fs::set_permissions(site.path("backup"), fs::Permissions::from_mode(0o700)).unwrap();
+    // Only root can give the folder away. Any other user is its owner already.
+    let _ = chown(site.path("backup"), Some(65534), Some(65534));
+    let mut backup = site.follow("");
+    site.await_stored(&mut backup, 0);
+    site.await_stored(&mut backup, site.write("a", 1));
+    backup.stop(PATIENCE).unwrap();
+    let owner = |path: &Path| path.metadata().unwrap().uid();
+    let paths = site.files().into_iter().map(|(path, _)| path);
+    for path in paths.chain([site.path("backup/writer.lock")]) {
+        let mut inside = path.ancestors().take_while(|path| *path != site.dir.path());
+        assert!(
+            inside.all(|path| owner(path) == owner(&site.path("backup"))),
+            "{path:?}"
+        );
+    }
+}
+
+#[test]
+fn backup_in_format_1_is_read_and_continued() {
+    let mut site = Site::new(Kind::Standalone);
+    let old = Path::new(env!("CARGO_MANIFEST_DIR")).join("../zebu-backup/testdata/format-1");
+    copy(&old, &site.path("backup"));
+    let check = |site: &Site| {
+        site.expect("shell --from backup --zxid 0x3 get /app", 0, "one");
+        site.expect("shell --from backup --time 1798606842000 get /app", 0, "two");
+        site.expect("history --from backup /app", 0, "Changes: 3");
+    };
+    check(&site);
+    site.expect("backup verify backup", 0, "9 transactions");
+    site.wipe();
+    copy(&old.join("part-00000003-eb408a5d"), &site.path("data"));
+    site.restart();
+    let zxid = site.write("a", 1);
+    site.await_stored(&mut site.follow("--keep 9999w"), zxid);
+    check(&site);
+    site.expect("backup verify backup", 0, "12 transactions");
+    let manifest: Value = serde_json::from_slice(&fs::read(site.path("backup/manifest.json")).unwrap()).unwrap();
+    assert_eq!((site.count("gaps"), &manifest["format"]), (0, &Value::from(2)));
+}
+
+#[test]
+fn old_snapshots_are_thinned_out_while_the_backup_follows() {
+    let site = Site::new(Kind::Standalone);
+    let mut backup = site.follow("--snapshot-every 1s");
+    let mut names = (0..).map(|number| format!("n{number}-"));
+    site.await_stored(&mut backup, 0);
+    let is_thinned = || {
+        site.write(&names.next().unwrap(), 1);
+        site.list()["parts"].to_string().contains(r#""hasSnapshot":false"#)
+    };
+    backup.wait_until(PATIENCE, is_thinned).unwrap();
+    backup.stop(PATIENCE).unwrap();
+    let snapshots = site
+        .files()
+        .iter()
+        .filter(|(path, _)| path.extension() == Some("snappy".as_ref()))
+        .count();
+    assert!(snapshots < site.count("parts") && site.count("gaps") == 0);
+    site.expect("backup verify backup", 0, &format!("snapshots: {snapshots},"));
+}
+
+#[test]
+fn restore_with_a_configuration_replaces_the_data_of_a_stopped_server_and_prints_the_command_for_the_others() {
+    let [mut site, mut other] = [Kind::Leader; 2].map(Site::new);
+    for site in [&mut site, &mut other] {
+        site.wipe();
+        site.configure("dataLogDir=./logs");
+        site.restart();
+    }
+    site.write("a", 1);
+    other.write("other", 1);
+    let restore = format!("restore --from {} --config zoo.cfg", site.path("data").display());
+    site.expect(&restore, 1, "zebu.lock is locked");
+    (site.server, other.server) = (None, None);
+    let like_java = std::net::TcpListener::bind(ports::loopback(site.port)).unwrap();
+    site.expect(&restore, 1, "is in use");
+    drop(like_java);
+    site.expect(&format!("{restore} --dry-run"), 0, "would be kept");
+    site.expect(&format!("{restore} --zxid 0x99"), 1, "does not cover");
+    assert!(site.path("logs/version-2/log.100000001").exists());
+
+    fs::write(site.path("zoo.cfg.dynamic.next"), "").unwrap();
+    let output = String::from_utf8(site.zebu(&restore).output().unwrap().stdout).unwrap();
+    let command = output.lines().last().unwrap().trim().strip_prefix("zebu ").unwrap();
+    assert!(site.path("logs/version-2.before-restore-200000/log.100000001").exists());
+    assert!(!site.path("zoo.cfg.dynamic.next").exists());
+    for _ in 0..2 {
+        other.expect(command, 0, "epoch 200000");
+    }
+    let identity = |site: &Site| fs::read(site.path("data/version-2/zebu.ensemble")).unwrap();
+    assert_eq!(identity(&site), identity(&other));
+    other.restart();
+    assert_eq!(other.names(), "[a0, zookeeper]");
+
+    other.server = None;
+    other.expect(command, 1, "has reached epoch 200001");
+    other.expect(&command.replace("--epoch 200000", ""), 0, "epoch 400000");
+}
+
+#[test]
+fn inexact_restore_of_a_damaged_backup_takes_the_last_good_moment() {
+    let site = Site::new(Kind::Standalone);
+    let mut backup = site.follow("");
+    site.await_stored(&mut backup, 0);
+    site.await_stored(&mut backup, site.write("a", 3));
+    backup.stop(PATIENCE).unwrap();
+    let (log, content) = site
+        .files()
+        .into_iter()
+        .find(|(path, _)| path.ends_with("log.1"))
+        .unwrap();
+    fs::write(log, &content[..content.len() - 10]).unwrap();
+    for command in [
+        "backup list backup",
+        "backup verify backup",
+        "restore --from backup --data-dir new",
+    ] {
+        site.expect(command, 1, "--zxid 0x4");
+    }
+    site.expect("restore --from backup --data-dir new --inexact", 0, "Moment: zxid 0x4");
 }
 
 #[test]

@@ -15,6 +15,7 @@ mod tests;
 mod transport;
 
 use std::collections::BTreeSet;
+use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -34,9 +35,9 @@ use self::credentials::Credentials;
 use self::failure::Failure;
 use self::settings::{Settings, Variables};
 use self::transport::Transport;
+use super::ArchiveError;
 use super::objects::{Entry, Objects, SMALL_BYTES_MAX, Stored, Version};
 use super::target::StoreOptions;
-use super::{ArchiveError, folder};
 
 /// Pauses before the repetitions of a request, in milliseconds.
 const PAUSES_MS: [u64; 5] = [20, 200, 500, 1000, 2000];
@@ -263,20 +264,18 @@ impl Objects for Client {
         }))
     }
 
-    fn copy(&self, key: &str, to: &std::path::Path, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
-        let failed = ArchiveError::io("write a temporary copy (TMPDIR) to", to);
-        let file = folder::private().open(to).map_err(&failed)?;
+    fn copy(&self, key: &str, to: &File, progress: &dyn Fn(u64)) -> Result<(), ArchiveError> {
         let mut reported = 0;
         let download = self.download(key, &mut |offset, piece| {
             let end = reported.max(offset + piece.len() as u64);
             progress(end - std::mem::replace(&mut reported, end));
-            file.write_all_at(piece, offset).map_err(&failed)
+            to.write_all_at(piece, offset).map_err(ArchiveError::Temporary)
         })?;
         let download = download.ok_or_else(|| ArchiveError::Damaged {
             place: self.place(key),
             why: "the file is missing".to_owned(),
         })?;
-        file.set_len(download.bytes).map_err(&failed)
+        to.set_len(download.bytes).map_err(ArchiveError::Temporary)
     }
 
     fn write(&self, key: &str, bytes: &[u8], expected: &Version) -> Result<Option<Version>, ArchiveError> {

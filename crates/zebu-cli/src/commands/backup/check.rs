@@ -1,11 +1,9 @@
 //! `zebu backup list` and `zebu backup verify`.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value, json};
-use zebu_backup::archive::{Archive, Part, Span};
-use zebu_backup::past::Progress;
-use zebu_backup::verify::{self, VerifyError};
+use zebu_backup::archive::{Archive, Depth, Part, Span};
+use zebu_backup::past::{Moment, Source};
+use zebu_backup::verify::{self, Findings};
 
 use super::{failed, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
@@ -26,70 +24,58 @@ pub(crate) struct Options {
 }
 
 /// What `verify` has loaded.
-#[derive(Default, serde::Serialize)]
+#[derive(serde::Serialize)]
 struct Verified {
     transactions: u64,
-    /// Of the newest sound part's last tree.
+    /// Of the newest tree that was loaded.
     nodes: usize,
     digest: String,
 }
 
 impl Options {
     pub(super) fn list(&self) -> Result<(), Failure> {
-        let archive = Archive::open(&target(&self.target, self.store.options())?).map_err(failed)?;
-        let damage = archive.check_lengths().map_err(failed)?;
-        self.report(
-            &archive,
-            damage
-                .into_iter()
-                .map(|(name, error)| (name, error.to_string()))
-                .collect(),
-            None,
-        )
+        let archive = self.open()?;
+        let findings = verify::examine(&archive, Depth::Lengths, |_| (), |_| ()).map_err(unreadable)?;
+        self.report(&archive, findings, None)
     }
 
     pub(super) fn verify(&self) -> Result<(), Failure> {
-        let archive = Archive::open(&target(&self.target, self.store.options())?).map_err(failed)?;
+        let archive = self.open()?;
         let bar = progress("verifying bytes", Some(bytes(archive.parts())));
-        let (mut damage, mut verified) = (BTreeMap::new(), Verified::default());
-        for part in archive.parts() {
-            let (shown, end) = (bar.clone(), bar.position().saturating_add(part.bytes()));
-            let show = move |progress| match progress {
-                Progress::Read(bytes) => shown.inc(bytes),
-                Progress::Fetched(_) => shown.tick(),
-            };
-            match verify::part(&archive, part, show) {
-                Ok((tree, txns)) => {
-                    verified = Verified {
-                        transactions: verified.transactions + txns,
-                        nodes: tree.node_count(),
-                        digest: format!("{:#x}", tree.digest()),
-                    };
-                }
-                Err(VerifyError::Archive(error)) if error.is_transient() => return Err(failed(error)),
-                Err(error) => _ = damage.insert(part.name.clone(), error.to_string()),
-            }
-            bar.set_position(end);
-        }
+        let shown = bar.clone();
+        let findings = verify::examine(
+            &archive,
+            Depth::Contents,
+            move |_| shown.tick(),
+            |part| bar.inc(part.bytes()),
+        );
         drop(bar);
-        self.report(&archive, damage, Some(verified))
+        let findings = findings.map_err(unreadable)?;
+        let (nodes, digest) = findings.newest.unzip();
+        let verified = Verified {
+            transactions: findings.txns,
+            nodes: nodes.unwrap_or(0),
+            digest: digest.map(|digest| format!("{digest:#x}")).unwrap_or_default(),
+        };
+        self.report(&archive, findings, Some(verified))
     }
 
-    fn report(
-        &self,
-        archive: &Archive,
-        mut damage: BTreeMap<String, String>,
-        verified: Option<Verified>,
-    ) -> Result<(), Failure> {
-        let (unsound, sound): (Vec<_>, Vec<_>) = archive
-            .parts()
-            .iter()
-            .cloned()
-            .partition(|part| damage.contains_key(&part.name));
-        for part in unsound.iter().take_while(|part| archive.has_expired(part)) {
-            damage.remove(&part.name);
-        }
-        let rows = rows(&Span::of(&sound));
+    fn open(&self) -> Result<Archive, Failure> {
+        let target = target(&self.target, self.store.options())?;
+        Archive::open(&target).map_err(|error| {
+            // Without a manifest, the error of a restore names what is left.
+            let restored = error
+                .is_damage()
+                .then(|| Source::of_backup(&target)?.load(Moment::Latest));
+            restored.and_then(Result::err).map_or_else(|| failed(error), failed)
+        })
+    }
+
+    fn report(&self, archive: &Archive, findings: Findings, verified: Option<Verified>) -> Result<(), Failure> {
+        let Findings {
+            spans, sound, damage, ..
+        } = findings;
+        let rows = rows(&spans);
         if self.json {
             let of = |kind| Vec::from_iter(rows.iter().filter(|row| row.kind == kind).map(Row::json));
             let parts = sound.iter().map(|part| {
@@ -98,6 +84,7 @@ impl Options {
                     "from": moment_json(part.first.time_ms, part.first.zxid),
                     "to": moment_json(part.until_ms, part.last.zxid),
                     "bytes": part.bytes(),
+                    "hasSnapshot": part.has_snapshot(),
                 })
             });
             print(
@@ -116,7 +103,7 @@ impl Options {
             }
             print(format_args!(
                 "snapshots: {}, size: {}",
-                sound.len(),
+                sound.iter().filter(|part| part.has_snapshot()).count(),
                 size(bytes(&sound))
             ))?;
             if let Some(Verified {
@@ -136,11 +123,19 @@ impl Options {
             )),
             0 => Ok(()),
             count => Err(failed(format!(
-                "the backup is damaged in {count} of {} parts; `zebu backup save` adds a sound one",
-                count + sound.len()
+                "the backup is damaged in {count} of {} parts; {}; `zebu backup save` adds a sound part",
+                archive.parts().len(),
+                spans.last().map_or_else(
+                    || "no moment can be restored".to_owned(),
+                    |span| format!("its last good moment is --zxid {}", span.last.zxid)
+                )
             ))),
         }
     }
+}
+
+fn unreadable(error: impl std::fmt::Display) -> Failure {
+    failed(format_args!("the backup was not checked: {error}"))
 }
 
 const RESTORABLE: &str = "restorable";

@@ -46,6 +46,9 @@ pub(crate) struct Options {
     /// How often to store a new snapshot while the data changes.
     #[arg(long, value_name = "DURATION", value_parser = period, default_value = "1h", requires = "follow")]
     snapshot_every: Duration,
+    /// Continue the backup although its servers have new addresses, or a new data directory.
+    #[arg(long)]
+    moved: bool,
     /// Serve /metrics for Prometheus at this address.
     #[arg(long, value_name = "HOST:PORT")]
     metrics: Option<String>,
@@ -71,6 +74,7 @@ impl Options {
             follows: self.follow,
             keep: self.keep.or(self.follow.then_some(KEEP_WHILE_FOLLOWING)),
             snapshot_every: self.snapshot_every,
+            has_moved: self.moved,
             stop: Arc::default(),
             metrics: Arc::default(),
         };

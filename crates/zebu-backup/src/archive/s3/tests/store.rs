@@ -206,7 +206,12 @@ fn answer_without_a_length_is_continued_if_it_ends_early() {
 #[test]
 fn unreadable_object_is_neither_missing_nor_damaged() {
     let copy = tempfile::NamedTempFile::new().unwrap();
-    let error = |answers: &[Answer]| store(answers.to_vec()).0.copy("k", copy.path(), &|_| ()).unwrap_err();
+    let error = |answers: &[Answer]| {
+        store(answers.to_vec())
+            .0
+            .copy("k", copy.as_file(), &|_| ())
+            .unwrap_err()
+    };
     let denied = || Answer::error(403, "AccessDenied");
     for listed in [list(&file("p/k", 4)), denied()] {
         let error = error(&[denied(), listed, denied()]);
@@ -233,7 +238,7 @@ fn download_continues_as_often_as_it_makes_progress() {
     let (client, server) = store(answers);
     let (copy, progress) = (tempfile::NamedTempFile::new().unwrap(), Cell::new(0));
     client
-        .copy("k", copy.path(), &|bytes| progress.set(progress.get() + bytes))
+        .copy("k", copy.as_file(), &|bytes| progress.set(progress.get() + bytes))
         .unwrap();
     assert_eq!(std::fs::read_to_string(copy.path()).unwrap(), text);
     assert_eq!(progress.get(), 26);
@@ -250,7 +255,7 @@ fn download_begins_again_if_the_object_was_replaced_or_ranges_are_unknown() {
         let answers = [Answer::ok("abcdefgh").cut(2), second, Answer::ok("new")];
         assert_eq!(content(&store(answers.clone()).0).unwrap(), "new");
         let copy = tempfile::NamedTempFile::new().unwrap();
-        store(answers).0.copy("k", copy.path(), &|_| ()).unwrap();
+        store(answers).0.copy("k", copy.as_file(), &|_| ()).unwrap();
         assert_eq!(std::fs::read(copy.path()).unwrap(), b"new");
     }
 }

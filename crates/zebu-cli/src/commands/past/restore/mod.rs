@@ -1,38 +1,37 @@
-//! `zebu restore`: all data into a new directory, or one subtree onto running servers.
+//! `zebu restore`: all data into the directories of a server, or one subtree onto running servers.
 
+mod everything;
 mod subtree;
 
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::{ArgGroup, Args};
-use indicatif::ProgressBar;
 use serde_json::{Value as Json, json};
-use zebu_backup::past::{Loaded, NewDirectory, Restored, raised_epoch};
+use zebu_backup::past::{Loaded, NewDirectory};
 use zebu_client::Servers;
-use zebu_proto::Epoch;
 
 use self::subtree::SubtreeOptions;
 use super::printed;
 use crate::common::exit_codes::{self, Failure};
-use crate::common::options::SessionOptions;
-use crate::common::size::size;
+use crate::common::options::{Defines, SessionOptions};
 use crate::common::source::{MomentOptions, Reading, SourceOptions, failed, note, parse_path, rfc_3339};
-use crate::common::text::one_line;
 
-/// Bring back earlier data: one subtree on running servers, or everything in a new data directory.
+/// Bring back earlier data: one subtree on running servers, or everything on stopped ones.
 ///
 /// With --path, missing nodes are created with their data and ACLs while clients keep working. Nothing is deleted, and
 /// ephemeral nodes are left alone.
 ///
-/// With --data-dir, the result is a directory on which zebu and Java servers start. The old sessions are ended and the
-/// epoch is raised, so that running clients open new sessions. Stop all members first, and restore each to the same zxid.
+/// With --config, the data of that zebu or Java server is replaced, and the old data is moved aside. Stop all members
+/// first; the command prints the one for the others. With --data-dir, the data goes into a new directory. In both cases
+/// the old sessions are ended and the epoch is raised, so that running clients open new sessions.
 #[derive(Args)]
-#[command(group(ArgGroup::new("target").required(true).args(["data_dir", "path"])))]
+#[command(group(ArgGroup::new("target").required(true).args(["config", "data_dir", "path"])))]
 #[command(after_help = exit_codes::help("Examples:
   zebu restore --from /var/lib/zookeeper --time '10m ago' --path /app -s zk1:2181 --dry-run
   zebu restore --from s3://backups/zk --zxid 0x1000000a3 --path /app -s zk1:2181 --overwrite
-  zebu restore --from /backup --time '2026-01-31 14:05' --data-dir /var/lib/zookeeper
+  zebu restore --from /backup --time '2026-01-31 14:05' --config /etc/zookeeper/conf/zoo.cfg
+  zebu restore --from /backup --data-dir /srv/drill
 
 `zebu history` finds the moment, and `zebu shell --from` shows its tree.", &CODES))]
 pub(crate) struct Restore {
@@ -40,6 +39,11 @@ pub(crate) struct Restore {
     source: SourceOptions,
     #[command(flatten)]
     moment: MomentOptions,
+    /// Replace all data of the stopped server with this zoo.cfg, and keep its old data.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "SubtreeOptions"])]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    defines: Defines,
     /// Restore everything into this directory. It must be missing or empty, apart from myid.
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -62,7 +66,7 @@ pub(crate) struct Restore {
     /// Show what would be done, and change nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Continue although the source cannot give the exact tree of that moment.
+    /// Continue although the source cannot give the exact tree of that moment; after damage, with the last good one.
     #[arg(long)]
     inexact: bool,
     /// Print one JSON document instead of text.
@@ -76,24 +80,33 @@ pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "the data was restored, or the dry run is complete"),
     (
         1,
-        "the moment cannot be loaded, the directory is not empty, or a write failed",
+        "the moment cannot be loaded, the server is running, the directory is not empty, or a write failed",
     ),
     exit_codes::INVALID_ARGUMENTS,
 ];
 
 impl Restore {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        match (&self.data_dir, &self.path, &self.servers) {
-            (Some(dir), ..) => self.restore_directory(dir),
-            (None, Some(path), Some(servers)) => self.restore_subtree(path, &Servers::parse(servers)?),
-            _ => unreachable!("clap requires --data-dir, or --path and --server"),
+        match (&self.config, &self.data_dir, &self.path, &self.servers) {
+            (Some(config), ..) => self.restore_server(config),
+            _ if !self.defines.define.is_empty() => Err(Failure::of_arguments("-D needs --config".to_owned())),
+            (None, Some(dir), ..) => self.restore_directory(dir),
+            (None, None, Some(path), Some(servers)) => self.restore_subtree(path, &Servers::parse(servers)?),
+            _ => unreachable!("clap requires --config, --data-dir, or --path and --server"),
         }
     }
 
     /// Loads the tree and announces its moment. Also returns the beginning of the JSON report.
     fn load(&self, reading: &Reading) -> Result<(Loaded, Json), Failure> {
-        let loaded = reading.load(&self.moment)?;
+        let (loaded, damage) = match self.inexact {
+            true => reading.load_what_is_left(&self.moment)?,
+            false => (reading.load(&self.moment)?, None),
+        };
         let mut warnings: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
+        if let Some(damage) = damage {
+            note(format_args!("warning: {damage}"));
+            warnings.push(damage);
+        }
         if let Some(doubt) = &loaded.doubt {
             if !self.inexact && !self.moment.tolerates(doubt) {
                 return Err(failed(format_args!(
@@ -113,55 +126,5 @@ impl Restore {
             "warnings": warnings,
         });
         Ok((loaded, report))
-    }
-
-    fn restore_directory(&self, dir: &Path) -> Result<(), Failure> {
-        let target = NewDirectory::check(dir).map_err(failed)?;
-        let reading = self.source.open()?;
-        let (Loaded { mut tree, .. }, mut report) = self.load(&reading)?;
-        let moment = tree.last_zxid();
-        let newest = reading.source.newest_epoch().max(moment.epoch());
-        let epoch = self
-            .epoch
-            .map(Epoch)
-            .or_else(|| raised_epoch(newest))
-            .filter(|epoch| *epoch > newest);
-        let epoch = epoch.ok_or_else(|| {
-            failed(format_args!(
-                "the source has reached epoch {newest}: give a higher one with --epoch"
-            ))
-        })?;
-        let Restored {
-            zxid,
-            sessions,
-            ephemerals,
-        } = Restored::prepare(&mut tree, epoch);
-        if !self.dry_run {
-            let bar = ProgressBar::new_spinner();
-            let written = target.write(&mut tree, &|bytes| {
-                bar.inc(bytes);
-                bar.set_message(format!("writing: {}", size(bar.position())));
-            });
-            bar.finish_and_clear();
-            written.map_err(failed)?;
-        }
-        let (nodes, dir) = (tree.node_count(), dir.to_string_lossy());
-        if self.json {
-            report["dataDir"] = json!(dir);
-            report["nodes"] = json!(nodes);
-            report["endedSessions"] = json!(sessions);
-            report["removedEphemerals"] = json!(ephemerals);
-            report["epoch"] = json!(epoch.0);
-            report["newZxid"] = json!(zxid.to_string());
-            return printed(writeln!(io::stdout(), "{report}"));
-        }
-        printed(writeln!(
-            io::stdout(),
-            "{} {nodes} nodes into {}. Sessions ended: {sessions}. Ephemeral nodes removed: {ephemerals}.\n\
-             Servers start in epoch {epoch}. If clients have worked with an earlier restore in this epoch, restore with a higher --epoch.\n\
-             Restore the other members with --zxid {moment} --epoch {epoch}. A dataLogDir must be empty.",
-            if self.dry_run { "Would restore" } else { "Restored" },
-            one_line(&dir),
-        ))
     }
 }
