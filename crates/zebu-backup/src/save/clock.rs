@@ -52,6 +52,11 @@ impl Clock {
         date_ms.saturating_sub(self.offset_ms)
     }
 
+    /// Returns the earliest date that a steady time can have. Unlike a wrong label, a removal cannot be taken back.
+    pub(super) fn earliest_date_ms(&self, steady_ms: i64) -> i64 {
+        steady_ms.saturating_add(self.offset_ms.min(self.shown_ms))
+    }
+
     /// Looks at the machine's clock.
     pub(super) fn read(&mut self) {
         self.observe(machine_offset_ms(), steady_ms());
@@ -104,6 +109,13 @@ mod tests {
     use super::*;
 
     const HOUR: i64 = 3_600_000;
+
+    #[test]
+    fn correction_of_a_clock_that_began_in_the_future_counts_at_once_for_removals() {
+        let mut clock = Clock::with_offset(HOUR);
+        clock.observe(0, 1000);
+        assert_eq!((clock.date_ms(1000), clock.earliest_date_ms(1000)), (HOUR + 1000, 1000));
+    }
 
     #[test]
     fn step_of_the_machines_clock_counts_once_it_lasts_or_the_leader_agrees() {

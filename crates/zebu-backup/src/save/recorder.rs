@@ -61,6 +61,7 @@ pub(super) struct Recorder<'s> {
     part_began_ms: Option<i64>,
     /// The last zxid in the target, and the time of that commit.
     committed: (Option<Zxid>, Instant),
+    began: Instant,
     expired_at: Instant,
     /// Parts that keep their snapshot, because the files before it are damaged.
     spared: BTreeSet<String>,
@@ -108,6 +109,7 @@ impl<'s> Recorder<'s> {
             current_ms: end_ms.map_or(began_ms, |ms| ms.min(began_ms)),
             part_began_ms: None,
             committed: (last.map(|last| last.zxid), Instant::now()),
+            began: Instant::now(),
             expired_at: Instant::now(),
             spared: BTreeSet::new(),
             mismatches: 0,
@@ -171,11 +173,7 @@ impl<'s> Recorder<'s> {
         } else if is_idle {
             self.publish();
         }
-        let expire_every = self
-            .save
-            .keep
-            .map_or(EXPIRE_EVERY, |keep| keep.clamp(COMMIT_EVERY, EXPIRE_EVERY));
-        if self.tree.is_some() && self.expired_at.elapsed() >= expire_every {
+        if self.tree.is_some() && self.expired_at.elapsed() >= expire_every(self.save) {
             self.expire();
             self.thin_out();
         }
@@ -450,7 +448,7 @@ impl<'s> Recorder<'s> {
         let (writer, tree) = (&mut self.writer, self.tree.as_mut().expect("the caller has a tree"));
         self.store.persist(|| {
             write(writer, tree).or_else(|error| {
-                match writer.expire(keep_from(self.save, self.clock.date_ms(steady_ms()))) {
+                match writer.expire(keep_from(self.save, self.clock.earliest_date_ms(steady_ms()))) {
                     Ok(true) => write(writer, tree),
                     Ok(false) | Err(_) => Err(error),
                 }
@@ -460,10 +458,17 @@ impl<'s> Recorder<'s> {
 
     fn expire(&mut self) {
         self.expired_at = Instant::now();
+        // A machine may start with a wrong clock. Give it time to be set, before it makes the whole backup look old.
+        let is_early = self.save.follows && self.began.elapsed() < expire_every(self.save);
         // Count from the end of the backup, so that it does not shrink while the servers are down.
         let end_ms = self.newest().map_or(0, |part| part.until_ms);
-        let end_ms = end_ms.min(self.clock.date_ms(steady_ms()));
-        if let Err(error) = self.writer.expire(keep_from(self.save, end_ms)) {
+        let end_ms = end_ms.min(self.clock.earliest_date_ms(steady_ms()));
+        let keep_ms = if is_early {
+            i64::MIN
+        } else {
+            keep_from(self.save, end_ms)
+        };
+        if let Err(error) = self.writer.expire(keep_ms) {
             // Saving new data matters more, and a bucket may forbid deletions on purpose.
             self.save.metrics.store_errors.fetch_add(1, Relaxed);
             tracing::warn!(%error, "old parts of the backup cannot be removed");
@@ -498,6 +503,11 @@ impl<'s> Recorder<'s> {
             Relaxed,
         );
     }
+}
+
+fn expire_every(save: &Save) -> Duration {
+    save.keep
+        .map_or(EXPIRE_EVERY, |keep| keep.clamp(COMMIT_EVERY, EXPIRE_EVERY))
 }
 
 /// Returns the oldest time that must stay restorable in a backup that ends at `end_ms`.
