@@ -33,7 +33,7 @@ pub(crate) struct SourceOptions {
     #[arg(long, value_name = "DIR")]
     pub(crate) from_log_dir: Option<PathBuf>,
     #[command(flatten)]
-    store: StoreAccess,
+    pub(crate) store: StoreAccess,
 }
 
 impl SourceOptions {

@@ -450,6 +450,19 @@ fn restore_with_a_configuration_replaces_the_data_of_a_stopped_server_and_prints
 }
 
 #[test]
+fn command_for_the_other_members_names_the_whole_path_and_repeats_the_options() {
+    let mut site = Site::new(Kind::Leader);
+    site.expect(SAVE, 0, "saved");
+    site.server = None;
+    let from = site.path("backup").canonicalize().unwrap();
+    // The source is a folder, so no credentials are looked for.
+    let options = "--config zoo.cfg -D 'tickTime=400' --s3-instance-role";
+    let restore = format!("restore --from backup --dry-run {}", options.replace('\'', ""));
+    site.expect(&restore, 0, &format!("zebu restore --from {} --zxid", from.display()));
+    site.expect(&restore, 0, &format!("--epoch 200000 {options}"));
+}
+
+#[test]
 fn inexact_restore_of_a_damaged_backup_takes_the_last_good_moment() {
     let site = Site::new(Kind::Standalone);
     let mut backup = site.follow("");

@@ -184,12 +184,16 @@ impl History {
                 .as_ref()
                 .map(|dir| format!(" --from-log-dir {}", quoted(&dir.to_string_lossy())));
             let (from, logs, path) = (quoted(&self.source.from), logs.unwrap_or_default(), quoted(&self.path));
+            let role = match self.source.store.options().uses_instance_role {
+                true => " --s3-instance-role",
+                false => "",
+            };
             let purpose = match index {
                 0 => "To undo the last deletion".to_owned(),
                 _ => format!("Then, for deleted nodes that were missing or older at that moment ({nodes})"),
             };
             note(format_args!(
-                "{purpose}: zebu restore --from {from}{logs} --zxid {zxid} --path {path} -s SERVER"
+                "{purpose}: zebu restore --from {from}{logs}{role} --zxid {zxid} --path {path} -s SERVER"
             ));
         }
         Ok(())

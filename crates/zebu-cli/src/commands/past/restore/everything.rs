@@ -1,7 +1,7 @@
 //! `zebu restore --config` and `--data-dir`: all data, for servers that are not running.
 
 use std::io::{self, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use indicatif::ProgressBar;
 use serde_json::{Value as Json, json};
@@ -121,18 +121,27 @@ impl Restore {
     /// `moved` is where the source goes, if it is the server's own data.
     fn command_for_others(&self, prepared: &Prepared, file: &Path, moved: Option<&Aside>) -> String {
         let moved = moved.filter(|_| !self.dry_run).cloned().unwrap_or_default();
-        let from = moved.data.unwrap_or_else(|| PathBuf::from(&self.source.from));
+        // The command is run in another working directory. A bucket is no path here, and keeps its name.
+        let whole = |path: &Path| {
+            std::path::absolute(path)
+                .ok()
+                .filter(|whole| whole.exists())
+                .unwrap_or_else(|| path.into())
+        };
+        let from = moved.data.unwrap_or_else(|| whole(Path::new(&self.source.from)));
         let mut words = Vec::from(["zebu", "restore"].map(String::from));
         let mut add =
             |option: &str, value: &dyn std::fmt::Display| words.extend([option.to_owned(), value.to_string()]);
         add("--from", &from.display());
-        if let Some(logs) = moved.logs.as_ref().or(self.source.from_log_dir.as_ref()) {
+        if let Some(logs) = moved.logs.or_else(|| self.source.from_log_dir.as_deref().map(whole)) {
             add("--from-log-dir", &logs.display());
         }
         add("--zxid", &prepared.moment);
         add("--epoch", &prepared.restored.zxid.epoch());
         add("--config", &file.display());
         self.defines.define.iter().for_each(|define| add("-D", define));
+        let uses_instance_role = self.source.store.options().uses_instance_role;
+        words.extend(uses_instance_role.then(|| "--s3-instance-role".to_owned()));
         words.extend(prepared.is_inexact.then(|| "--inexact".to_owned()));
         shlex::try_join(words.iter().map(String::as_str)).expect("no argument or path contains a zero byte")
     }
