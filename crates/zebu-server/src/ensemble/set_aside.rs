@@ -41,7 +41,7 @@ pub(super) fn report(shared: &Shared, why: &str) {
          take theirs, restart it with setAsideData={} in zoo.cfg",
         label(shared)
     );
-    tracing::error!(target: LOG_TARGET, "{text}; if its own data is the right one, stop the others first, and see quorum-loss.md");
+    tracing::error!(target: LOG_TARGET, "{text}; if its own data is the right one, stop the others first, and see identity.md");
     *shared.ensemble.leader_stats.refusal.lock() = Some(text);
 }
 
