@@ -34,6 +34,16 @@ const WEEKDAYS: [&str; 7] = [
     "saturday",
     "sunday",
 ];
+/// The words with which `date` begins in German, Dutch, French, Spanish, Italian and Portuguese.
+const FOREIGN_WEEKDAYS: [&str; 7] = [
+    "mo ma lun seg",
+    "di mar ter",
+    "mi wo mer mié qua",
+    "do jeu jue gio qui",
+    "fr vr ven vie sex",
+    "sa za sam sáb sab",
+    "so zo dim dom",
+];
 
 /// A time of day, with AM or PM, and an offset that follows a date's time without a space.
 const TIME: &str = r"(?i)(?:^|[\s,T@])(\d{1,2}):(\d\d)(?::(\d\d)(?:[.,](\d{1,9}))?)?(?: ?([ap])\.?m\b\.?)?(Z\b|[+-]\d\d(?::?\d\d)?\b)?";
@@ -67,7 +77,8 @@ pub(super) fn unwrapped(text: &str) -> &str {
 /// # Errors
 /// Names both meanings if the text has two, or says why its zone or weekday is wrong.
 pub(super) fn read(text: &str, now: &ZonedDateTime) -> Result<Option<(DateTime, TimeZone)>, String> {
-    let Some(fields) = Fields::of(text) else {
+    // `10 ago` lacks a unit, and is not the tenth of August in Spanish.
+    let Some(fields) = Fields::of(text).filter(|_| !text.to_lowercase().ends_with(" ago")) else {
         return Ok(None);
     };
     let time = fields.time.unwrap_or_default();
@@ -156,10 +167,13 @@ impl Fields {
             fields.numeric = numeric_dates(found, is_of_inspect)?;
             Some(())
         })?;
-        let words = rest
+        let words: Vec<&str> = rest
             .split([' ', ',', '(', ')'])
-            .filter(|word| !matches!(*word, "" | "@" | "at" | "de"));
-        words.into_iter().try_for_each(|word| fields.add(word))?;
+            .filter(|word| !matches!(*word, "" | "@" | "at" | "de"))
+            .collect();
+        fields.weekday = foreign_weekday(&words);
+        let others = &words[usize::from(fields.weekday.is_some())..];
+        others.iter().try_for_each(|word| fields.add(word))?;
         let has_date = !fields.numeric.is_empty() || fields.month.is_some();
         // Without a date, `14:05+03:00` may as well be a sum.
         (has_date || (fields.time.is_some() && !has_offset)).then_some(fields)
@@ -167,21 +181,18 @@ impl Fields {
 
     /// Adds a word, unless its field is taken or it has no meaning.
     fn add(&mut self, word: &str) -> Option<()> {
-        let name = word.trim_end_matches('.').to_lowercase();
-        let position = |names: &[&str]| {
-            let fits = |full: &str| name.chars().count() >= 3 && full.starts_with(&name);
-            let index = names.iter().position(|names| names.split(' ').any(fits))?;
-            i8::try_from(index + 1).ok()
-        };
-        let is_digits = name.bytes().all(|byte| byte.is_ascii_digit());
-        let was_taken = if let Some(month) = position(&MONTHS) {
+        let name = plain(word);
+        let is_digits = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        let ordinal = ["st", "nd", "rd", "th"].iter().find_map(|end| name.strip_suffix(end));
+        let day = ordinal.unwrap_or(&name);
+        let was_taken = if let Some(month) = number_by_beginning(&MONTHS, word) {
             self.month.replace(month).is_some()
-        } else if let Some(weekday) = position(&WEEKDAYS) {
+        } else if let Some(weekday) = number_by_beginning(&WEEKDAYS, word) {
             self.weekday.replace(weekday).is_some()
-        } else if is_digits && name.len() == 4 {
+        } else if is_digits(&name) && name.len() == 4 {
             self.year.replace(name.parse().ok()?).is_some()
-        } else if is_digits && name.len() <= 2 {
-            self.day.replace(name.parse().ok()?).is_some()
+        } else if is_digits(day) && day.len() <= 2 {
+            self.day.replace(day.parse().ok()?).is_some()
         } else {
             let is_abbreviation = word.len() <= 5 && word.bytes().all(|byte| byte.is_ascii_uppercase());
             let is_zone = is_abbreviation || name == "utc" || word.starts_with(['+', '-']) || word.contains('/');
@@ -221,6 +232,28 @@ impl Fields {
         };
         named_zone(name, civil, now).ok_or_else(|| unknown_zone(name))
     }
+}
+
+fn plain(word: &str) -> String {
+    word.trim_end_matches('.').to_lowercase()
+}
+
+/// Returns the number, from 1, of the first entry of `table` with a name that `fits`.
+fn number_in(table: &[&str], fits: impl Fn(&str) -> bool) -> Option<i8> {
+    let index = table.iter().position(|names| names.split(' ').any(&fits))?;
+    i8::try_from(index + 1).ok()
+}
+
+fn number_by_beginning(table: &[&str], word: &str) -> Option<i8> {
+    let word = plain(word);
+    number_in(table, |name| word.chars().count() >= 3 && name.starts_with(&word))
+}
+
+/// Returns the weekday that the first word names, if a month follows. Otherwise `mar` is March.
+fn foreign_weekday(words: &[&str]) -> Option<i8> {
+    let (first, others) = words.split_first()?;
+    others.iter().find_map(|word| number_by_beginning(&MONTHS, word))?;
+    number_in(&FOREIGN_WEEKDAYS, |name| name == plain(first))
 }
 
 /// Explains an abbreviation that is not the local zone's.
