@@ -7,6 +7,7 @@ use clap::Args;
 use serde_json::{Value as Json, json};
 use zebu_client::subtree::{Action, Existing, Number, Plan, Rise, Subtree, Way};
 use zebu_client::{Client, Servers};
+use zebu_proto::ErrorCode;
 
 use super::{Restore, printed};
 use crate::common::exit_codes::Failure;
@@ -68,11 +69,17 @@ impl Restore {
         let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more)).map_err(failed)?;
         drop(bar);
         let obstacle = rises::choose(&mut plan, self.subtree.counters).err().map(|reason| {
-            let is_slow = plan.rises().all(|(_, rise)| rise.is_planned());
-            let way = if is_slow { "Choose --counters raise" } else { "Log in" };
-            format!(
-                "{reason}. Nothing was changed. {way}, or go on without them with --counters try or --counters leave"
-            )
+            let is_refused_with = |code| plan.rises().any(|(_, rise)| rise.way == Way::Refused(code));
+            let way = if is_refused_with(ErrorCode::NoAuth) {
+                "Log in, or go on"
+            } else if is_refused_with(ErrorCode::QuotaExceeded) {
+                "Raise the quota, or go on"
+            } else if plan.rises().all(|(_, rise)| rise.is_planned()) {
+                "Choose --counters raise, or go on"
+            } else {
+                "Go on"
+            };
+            format!("{reason}. Nothing was changed. {way} without them with --counters try or --counters leave")
         });
         if self.dry_run {
             return Ok((plan, obstacle));
