@@ -10,6 +10,8 @@ use std::{fs, thread};
 use serde_json::json;
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session};
 use zebu_testkit::random::Random;
+use zebu_testkit::server::{Product, Server, ServerConfig};
+use zebu_testkit::workspace::Workspace;
 
 use crate::past::Scene;
 
@@ -20,7 +22,10 @@ const OPEN: &str = r#""acl":[{"scheme":"world","id":"anyone","perms":"cdrwa"}]"#
 type Content = BTreeMap<String, (Option<Vec<u8>>, Vec<Acl>, i32, u32)>;
 
 fn logged_in(scene: &Scene) -> Session {
-    let mut session = scene.session();
+    log_in(scene.session())
+}
+
+fn log_in(mut session: Session) -> Session {
     assert_eq!(session.ask(&Op::auth("digest", LOGIN)).err, 0);
     session
 }
@@ -168,11 +173,16 @@ fn every_way_of_copying_a_random_tree_gives_the_same_data_acls_versions_and_coun
     let (source, other) = (Scene::new(""), Scene::new(""));
     fs::write(source.dir.path().join("login"), LOGIN).unwrap();
     let (mut here, mut there) = (logged_in(&source), logged_in(&other));
+    let mut trees = Vec::new();
     for seed in 0..12 {
         let detour = if seed % 2 == 0 { DIRECT } else { LIKE_JAVA };
         let [near, far] = [&source, &other].map(|scene| format!("--auth-file login -s {}", relay(scene, detour)));
         let root = format!("/tree{seed}");
         grow(&mut here, &root, &mut Random::new(seed));
+        // `mv` copies and then deletes a tree that is too large for one transaction.
+        for name in ["large", "larger"].iter().filter(|_| seed % 3 == 0) {
+            here.create(&format!("{root}/{name}"), &vec![b'x'; 300_000]);
+        }
         let expected = content(&mut here, &root);
         for line in [
             format!("zebu shell {near} cp {root} /cp{seed}"),
@@ -195,6 +205,22 @@ fn every_way_of_copying_a_random_tree_gives_the_same_data_acls_versions_and_coun
         // What a server shows is what it hands out.
         let next = format!("Created {root}/n-{:010}", expected[""].3);
         source.says(&format!("zebu shell {far} create -s {root}/n-"), 0, &next);
+        trees.push((format!("/mv{seed}"), expected));
+    }
+
+    let empty = Scene::new("");
+    let far = format!("--auth-file login -s {}", empty.server.address());
+    source.run("zebu backup save --config zoo.cfg --to backup", 0);
+    source.run(&format!("zebu restore --from backup --path / {far}"), 0);
+    source.run("zebu restore --from backup --data-dir new/data", 0);
+    let workspace = Workspace::locate().with_zebu_binary(env!("CARGO_BIN_EXE_zebu").into());
+    let config = ServerConfig::new().unwrap();
+    let whole = Server::start(&workspace, Product::Zebu, &source.dir.path().join("new"), &config).unwrap();
+    for (name, server) in [("--path", &empty.server), ("--data-dir", &whole)] {
+        let mut session = log_in(Session::new(server.address(), 600_000));
+        for (root, expected) in &trees {
+            assert!(content(&mut session, root) == *expected, "{name}: {root}");
+        }
     }
 }
 
