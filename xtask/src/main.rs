@@ -6,9 +6,9 @@ use clap::{Parser, Subcommand};
 
 use xtask::harness::launch::{self, Launch};
 use xtask::runner::{self, Selection};
-use xtask::suites::clients::{java_clients, kazoo};
+use xtask::suites::clients::{clickhouse, java_clients, kazoo};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
-use xtask::suites::java::{handover, migration};
+use xtask::suites::java::{copies, handover, migration};
 use xtask::suites::product::{containers, dist as dist_test};
 use xtask::tasks::{bench, dist, ensemble, fuzz};
 use zebu_testkit::workspace::Workspace;
@@ -61,6 +61,10 @@ enum Command {
     BackupSpeed(Launch<backup::Speed>),
     /// Restore ensembles of zebu and of Java servers while kazoo and Curator clients run
     Restore(Launch<past::Options>),
+    /// Copy subtrees through zebu and Java members, under each as the leader
+    Copies(Launch<copies::Options>),
+    /// Move, delete and restore the subtree of Debian's ClickHouse, and check that it loses no insert
+    Clickhouse(Launch<clickhouse::Options>),
     /// Let zebu lock and Curator compete for one lock through kills and partitions
     Lock(Launch<lock::Options>),
     /// Move, kill, freeze and cut off leaders, and check what their clients notice
@@ -95,6 +99,8 @@ fn main() -> ExitCode {
         Command::Backup(suite) => suite.run(&workspace),
         Command::BackupSpeed(suite) => suite.run(&workspace),
         Command::Restore(suite) => suite.run(&workspace),
+        Command::Copies(suite) => suite.run(&workspace),
+        Command::Clickhouse(suite) => suite.run(&workspace),
         Command::Lock(suite) => suite.run(&workspace),
         Command::Leaders(suite) => suite.run(&workspace),
         Command::Steps => {

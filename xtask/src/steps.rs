@@ -11,7 +11,7 @@ use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
 use crate::suites::clients::{differential, examples, java_clients, kazoo, kerberos, secure_clients};
 use crate::suites::faults::{backup, chaos, crash, leaders, lock, past, room};
-use crate::suites::java::{admin, datadir, handover, metrics, migration, scripts};
+use crate::suites::java::{admin, copies, datadir, handover, metrics, migration, scripts};
 use crate::suites::product::{activity, console, containers, dist, servers};
 
 /// One step of the test run.
@@ -109,6 +109,13 @@ pub const STEPS: &[Step] = &[
         needs: past::NEEDS,
         machine: Machine::Shared("waits for elections and JVMs"),
         run: past::step,
+    },
+    Step {
+        name: "copies",
+        what: "copies of subtrees keep counters and versions through zebu and Java members, with equal digests",
+        needs: copies::NEEDS,
+        machine: Machine::Shared("waits for elections and JVMs"),
+        run: copies::step,
     },
     Step {
         name: "scripts",

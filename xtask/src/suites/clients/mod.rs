@@ -1,5 +1,6 @@
 //! Client libraries work with zebu as they do with Java ZooKeeper.
 
+pub mod clickhouse;
 pub mod differential;
 pub mod examples;
 pub mod java_clients;
