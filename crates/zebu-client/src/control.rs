@@ -74,6 +74,9 @@ pub struct State {
     pub leader: Option<i64>,
     /// The servers that this server knows to be running.
     pub peers: Vec<i64>,
+    /// The servers that have a vote. Earlier releases do not tell.
+    #[serde(default)]
+    pub voters: Vec<i64>,
     /// Whether the server sends its clients away.
     pub draining: bool,
     /// The number of connections that have a session or wait for one.

@@ -7,7 +7,8 @@ use std::time::Duration;
 use zebu_proto::quorum::QuorumConfig;
 
 use super::Seen;
-use crate::words::{self, Refusal, clean};
+use crate::control::{GetState, WithAuth};
+use crate::words::{self, Mode, Product, Refusal, clean};
 use crate::{Client, ClientConfig, Protection, Server};
 
 /// Maximum size, in bytes, of the ensemble membership list that is stored in the [`CONFIG`] node.
@@ -37,6 +38,27 @@ impl Ask {
             digests: self.read(server, "hash", words::hash),
             ..seen
         }
+    }
+
+    /// Like [`Self::query`]. A zebu server without a leader answers few words, so it is also asked for its state, with
+    /// `USER:PASSWORD` if it does not show its list of servers otherwise.
+    pub fn query_with_state(&self, server: &Server, auth: Option<&str>) -> Seen {
+        let mut seen = self.query(server);
+        let reads_only = seen.runs(Product::Zebu) && seen.mode() == Some(Mode::ReadOnly);
+        if (reads_only || seen.served == Err(Refusal::NotServing))
+            && let Ok(mut state) = self.call(server, &GetState)
+        {
+            if state.members.is_none() && (auth.is_some() || self.protection.login.is_some()) {
+                let request = &GetState;
+                state = self
+                    .call_with_login(server, &WithAuth { auth, request })
+                    .unwrap_or(state);
+            }
+            // The answer to `conf` has more settings.
+            state.members.take_if(|_| seen.configured.is_ok());
+            seen.learn(state);
+        }
+        seen
     }
 
     /// Returns the settings of a session with these servers.

@@ -43,6 +43,18 @@ impl Seen {
         }
     }
 
+    /// Adds the answer to the control request `state`. If it has the list of servers, it takes the place of `conf`.
+    pub fn learn(&mut self, state: State) {
+        if let Some(list) = state.members.as_ref().and_then(|list| QuorumConfig::parse(list).ok()) {
+            self.configured = Ok(Configured {
+                sid: state.id,
+                list,
+                ..Configured::default()
+            });
+        }
+        self.state = Some(state);
+    }
+
     /// Returns whether the server has said that it runs this program.
     pub fn runs(&self, product: Product) -> bool {
         self.served.as_ref().is_ok_and(|served| served.product == product)

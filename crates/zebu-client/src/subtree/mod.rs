@@ -1,10 +1,13 @@
 //! Reads and writes whole subtrees, on every ZooKeeper server.
 //!
 //! A [`Walk`] visits nodes, and [`read`] turns them into [`Node`]s. A [`Plan`] compares nodes with those on a server
-//! and writes the difference. [`relocate`] also deletes the originals. All continue after a lost connection.
+//! and writes the difference. [`relocate`] also deletes the originals, and [`remove`] and [`prune`] only delete.
+//! All continue after a lost connection.
 
 mod access;
 mod apply;
+mod delete;
+mod fit;
 mod plan;
 mod relocate;
 mod rise;
@@ -16,6 +19,7 @@ use thiserror::Error;
 use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
 
 use crate::{Client, ClientError, child_path};
+pub use delete::{Fate, prune, remove};
 pub use plan::{Action, Change, Existing, Plan, Summary};
 pub use relocate::relocate;
 pub use rise::{Number, Numbers, Rise, Way};

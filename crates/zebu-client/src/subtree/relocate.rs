@@ -21,14 +21,14 @@ use crate::{Client, ClientError, child_path};
 /// Size of the largest move that is one transaction: half of the default `jute.maxbuffer`.
 const ATOMIC_BYTES_MAX: usize = 512 << 10;
 /// How many children pinning a node creates.
-const PIN_CREATES: u32 = 2;
+pub(super) const PIN_CREATES: u32 = 2;
 /// How often a transaction is tried.
 const ATTEMPTS_MAX: u32 = 5;
 
 /// A node of the source, as it was copied.
-struct Original {
-    path: String,
-    stat: Stat,
+pub(super) struct Original {
+    pub(super) path: String,
+    pub(super) stat: Stat,
 }
 
 impl Original {
@@ -42,12 +42,12 @@ impl Original {
     }
 
     /// Returns the node's counter after the move has created this many children.
-    fn counter_after(&self, creates: u32) -> u32 {
+    pub(super) fn counter_after(&self, creates: u32) -> u32 {
         (sequence::counter(&self.stat) + creates).min(i32::MAX.cast_unsigned())
     }
 
     /// Returns operations that fail unless only the move has created children, and this many.
-    fn prove_counter(&self, creates: u32) -> [MultiOp<'static>; 2] {
+    pub(super) fn prove_counter(&self, creates: u32) -> [MultiOp<'static>; 2] {
         let prefix = child_path(&self.path, ".zebu-mv-");
         let expected = format!("{prefix}{:010}", self.counter_after(creates));
         let mut create = txn::create(prefix, None, AclList::OPEN, Owner::None);
@@ -206,7 +206,7 @@ fn commit(client: &Client, paths: &[&str], ops: &[MultiOp<'_>]) -> Result<(), Su
 
 /// Pins the nodes that have no child among `originals` or have lost children, as far as ACLs and quotas allow. Returns
 /// the paths of the pins.
-fn pin(client: &Client, originals: &[Original]) -> Result<Vec<String>, ClientError> {
+pub(super) fn pin(client: &Client, originals: &[Original]) -> Result<Vec<String>, ClientError> {
     let session = client.session_id();
     let name = format!(".zebu-mv-{session}");
     let parents = iter::once("").chain(originals.iter().map(|original| path::event_parent(&original.path)));

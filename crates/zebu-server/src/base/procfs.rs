@@ -91,6 +91,17 @@ pub(crate) fn available_bytes() -> Option<u64> {
     kilobytes(&fs::read_to_string("/proc/meminfo").ok()?, "MemAvailable:")
 }
 
+/// Returns how much more memory this process can get, within the machine, its control groups and `ulimit -v`.
+#[must_use]
+pub fn free_memory_bytes() -> Option<u64> {
+    let read = |path| fs::read_to_string(path).unwrap_or_default();
+    let left = |limit: Option<u64>, used: Option<u64>| Some(limit?.saturating_sub(used?));
+    let (limits, status) = (read("/proc/self/limits"), read("/proc/self/status"));
+    let addresses = left(number(&limits, "Max address space"), kilobytes(&status, "VmSize:"));
+    let group = left(control_group_bytes(), anonymous_bytes());
+    [available_bytes(), group, addresses].into_iter().flatten().min()
+}
+
 /// Returns the resident memory of this process.
 pub(crate) fn resident_bytes() -> Option<u64> {
     kilobytes(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")

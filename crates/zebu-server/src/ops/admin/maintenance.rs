@@ -113,11 +113,13 @@ pub(super) fn state(shared: &Shared) -> State {
         Some(0) => 0,
         _ => shared.ensemble.clients_lost.load(Ordering::Relaxed),
     };
+    let list = shared.ensemble.membership.read().config.clone();
     State {
         id: own.map(|sid| sid.0),
         mode: role.name().to_owned(),
         leader: leader.map(|sid| sid.0),
         peers: peers.into_iter().map(|sid| sid.0).collect(),
+        voters: list.participants().map(|(sid, _)| sid.0).collect(),
         draining: shared.clients.drain.is_on(),
         clients: clients(shared).len(),
         clients_lost: Some(lost),
