@@ -9,12 +9,13 @@ mod tests;
 use std::process::ExitCode;
 use std::sync::LazyLock;
 
-use clap::{Parser, Subcommand};
+use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use commands::{
-    activity, backup, bench, check_config, doctor, ensemble, health, inspect, manual, past, pod, purge, repair,
+    activity, backup, bench, check_config, doctor, ensemble, health, inspect, manual, nodes, past, pod, purge, repair,
     scripting, serve, shell, status, word,
 };
+use common::{exit_codes, help, json};
 
 /// What `--version` prints after the program's name. Scripts read the first line.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -36,6 +37,8 @@ struct Cli {
 enum Command {
     Serve(serve::Serve),
     Shell(shell::Shell),
+    #[command(flatten)]
+    Nodes(nodes::Command),
     Status(status::Status),
     Health(health::Health),
     Doctor(doctor::Doctor),
@@ -62,9 +65,41 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match Cli::parse().command {
+    let code = parse().map_or_else(refuse, run);
+    json::print_notes();
+    code
+}
+
+fn parse() -> Result<Command, clap::Error> {
+    let matches = help::with_whole_examples(Cli::command()).try_get_matches()?;
+    let mut levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
+    if levels.any(|level: &ArgMatches| matches!(level.try_get_one("json"), Ok(Some(true)))) {
+        json::request();
+    }
+    Ok(Cli::from_arg_matches(&matches)?.command)
+}
+
+/// Prints the help or the version, or why the arguments are invalid.
+fn refuse(error: clap::Error) -> ExitCode {
+    let words = Vec::from_iter(std::env::args_os().skip(1).take_while(|word| word != "--"));
+    if !error.use_stderr() || !words.iter().any(|word| word == "--json") {
+        error.exit();
+    }
+    json::request();
+    let text = error.to_string();
+    let lines = text.lines().take_while(|line| !line.is_empty()).map(str::trim);
+    let text = Vec::from_iter(lines).join(" ").trim_start_matches("error: ").to_owned();
+    match ensemble::Command::has_subcommand(&words[0].to_string_lossy()) {
+        true => ensemble::fail(&exit_codes::Failure::of_arguments(text)),
+        false => exit_codes::fail(exit_codes::INVALID_ARGUMENTS.0, text),
+    }
+}
+
+fn run(command: Command) -> ExitCode {
+    match command {
         Command::Serve(command) => command.run(),
         Command::Shell(command) => command.run(),
+        Command::Nodes(command) => command.run(),
         Command::Status(command) => command.run(),
         Command::Health(command) => command.run(),
         Command::Doctor(command) => command.run(),

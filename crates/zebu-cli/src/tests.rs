@@ -1,5 +1,6 @@
-//! Tests that the manual and `--help` list the exit codes of all commands.
+//! Tests that all commands have the same options, and that the manual and `--help` list their exit codes.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
 
@@ -8,9 +9,10 @@ use zebu_server::ExitCode;
 
 use crate::Cli;
 use crate::commands::{
-    activity, backup, bench, check_config, doctor, ensemble, health, inspect, past, purge, repair, scripting,
+    activity, backup, bench, check_config, doctor, ensemble, health, inspect, nodes, past, purge, repair, scripting,
 };
 use crate::common::exit_codes::{Codes, INVALID_ARGUMENTS};
+use crate::common::protection::file::{SWITCHES, VALUED};
 
 /// Exit code tables for the commands whose `--help` has no such table. Used for the generated documentation.
 const OTHERS: [(&str, &Codes); 3] = [
@@ -63,6 +65,9 @@ fn page() -> String {
     page.push_str(&table("bench", &bench::CODES));
     page.push_str(&table("check-config", &check_config::CODES));
     page.push_str(&table("doctor", &doctor::CODES));
+    for command in ["get", "put", "ls", "rm"] {
+        page.push_str(&table(command, nodes::CODES));
+    }
     page.push_str(&table("health", &health::CODES));
     page.push_str(&table("history", &past::history::CODES));
     page.push_str(&table("inspect", &inspect::CODES));
@@ -130,5 +135,72 @@ fn help_lists_the_exit_codes_of_its_command() {
         for (code, meaning) in codes {
             assert!(help.contains(&format!("{code}   {meaning}")), "{name}: {help}");
         }
+    }
+}
+
+/// The commands that use no client port. Every other command must have the common options. `backup save` joins an
+/// ensemble as an observer, with the servers and the protection of its `zoo.cfg`. `pod` passes the options on after `--`.
+const WITHOUT_SERVER: [&str; 10] = [
+    "serve",
+    "check-config",
+    "backup",
+    "history",
+    "inspect",
+    "purge",
+    "repair",
+    "completions",
+    "man",
+    "pod",
+];
+
+#[test]
+fn all_commands_have_the_common_options() {
+    let mut cli = Cli::command().disable_help_subcommand(true);
+    cli.build();
+    let mut pending = Vec::from_iter(cli.get_subcommands().map(|command| (command.get_name(), command)));
+    while let Some((top, command)) = pending.pop() {
+        pending.extend(command.get_subcommands().map(|below| (top, below)));
+        let name = format!("{top}: {}", command.get_name());
+        for arg in command.get_arguments().filter(|arg| arg.get_action().takes_values()) {
+            let alone = clap::Arg::new("value").value_parser(arg.get_value_parser().clone());
+            let takes = |text| {
+                clap::Command::new("zebu")
+                    .arg(alone.clone())
+                    .try_get_matches_from(["zebu", text])
+                    .is_ok()
+            };
+            let value = arg.get_value_names().map_or("", |names| names[0].as_str());
+            assert!(
+                !["MS", "MILLIS", "SECONDS", "MINUTES", "HOURS", "DAYS"].contains(&value),
+                "{name}: {arg}"
+            );
+            if ["TIME", "DURATION"].contains(&value) || arg.get_id() == "timeout" {
+                assert!(
+                    ["1500ms", "5s", "2m"].into_iter().all(takes) && !takes("5x"),
+                    "{name}: {arg}"
+                );
+            }
+        }
+        let with_short = command.get_arguments().find(|arg| arg.get_short() == Some('s'));
+        let expected = (!WITHOUT_SERVER.contains(&top)).then_some("server");
+        assert_eq!(with_short.and_then(clap::Arg::get_long), expected, "{name}");
+        if expected.is_none() {
+            continue;
+        }
+        assert!(
+            command.get_arguments().any(|arg| arg.get_long() == Some("timeout")),
+            "{name}"
+        );
+        let is_common = |arg: &&clap::Arg| arg.get_help_heading() == Some("TLS and logins");
+        let common = command
+            .get_arguments()
+            .filter(is_common)
+            .filter_map(clap::Arg::get_long);
+        let in_file = VALUED.map(|(option, _)| option).into_iter().chain(SWITCHES);
+        assert_eq!(
+            BTreeSet::from_iter(common.chain(["server"])),
+            BTreeSet::from_iter(in_file.chain(["options-file"])),
+            "{name}"
+        );
     }
 }

@@ -11,14 +11,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use indicatif::{HumanCount, ProgressStyle};
-use zebu_client::{ClientError, Connector, Loss, Servers};
+use zebu_client::{ClientError, Connector, Loss};
 use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome, joined};
 use zebu_proto::ErrorCode;
 
 use crate::common::exit_codes::{self, Failure, INVALID_ARGUMENTS};
 use crate::common::options::{self, SessionOptions};
-use crate::common::processes;
+use crate::common::servers::ServerOption;
 use crate::common::text::say;
+use crate::common::{json, processes};
 
 pub(crate) const CODES: [(u8, &str); 4] = [
     (0, "all loads were measured, and the node is removed"),
@@ -37,7 +38,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 /// Measure how fast a ZooKeeper is: zebu or Java, one server or an ensemble.
 ///
 /// The loads run one after the other, below a new node /zebu-bench-XXXXXXXX. That node is removed at the end, also after
-/// Ctrl-C or a failure. Without --rate, other clients of the same servers are slowed down.
+/// Ctrl-C or a failure. Without --rate, other clients of the same servers are slowed down. The connections are
+/// distributed evenly among the servers, and a chroot must exist.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Loads:
   get, set     read or write a random key
@@ -49,21 +51,15 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
   watch        all connections watch one node; the latency lasts from a change until the last of them knows
 
 Examples:
-  zebu bench                                           32 clients that wait for each reply
-  zebu bench -s zk1,zk2,zk3 set multi --in-flight 100  the most that an ensemble can write
-  zebu bench -s zk1/test set --rate 500 --json         the latency under a gentle load, below /test", &CODES))]
+  zebu bench                                           # 32 clients that wait for each reply
+  zebu bench -s zk1,zk2,zk3 set multi --in-flight 100  # the most that an ensemble can write
+  zebu bench -s zk1/test set --rate 500 --json         # the latency under a gentle load, below /test", &CODES))]
 pub(crate) struct Bench {
     /// The loads to measure.
     #[arg(value_name = "LOAD", default_values = ["get", "set", "create", "mixed"])]
     loads: Vec<Kind>,
-    /// Servers, among which the connections are distributed evenly, and optionally an existing node to work below.
-    #[arg(
-        short,
-        long = "server",
-        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
-        default_value = "localhost:2181"
-    )]
-    servers: String,
+    #[command(flatten)]
+    server: ServerOption,
     /// Number of connections, each with its own session. By default, a server accepts 60 from one address.
     #[arg(short, long, value_name = "N", default_value_t = 32)]
     connections: usize,
@@ -101,14 +97,19 @@ pub(crate) struct Bench {
 impl Bench {
     /// Runs the command.
     pub(crate) fn run(self) -> ExitCode {
-        ExitCode::from(self.try_run().unwrap_or_else(|failure| {
-            say("bench", failure.text);
-            failure.code
-        }))
+        match self.try_run() {
+            Ok(code) => code.into(),
+            Err(failure) if self.json => exit_codes::fail(failure.code, failure.text),
+            Err(failure) => {
+                say("bench", failure.text);
+                failure.code.into()
+            }
+        }
     }
 
     fn try_run(&self) -> Result<u8, Failure> {
-        let servers = Servers::parse(&self.servers)?;
+        let named = self.server.or_local(&self.session.protection);
+        let servers = named.parse()?;
         let connector = self.session.connector(&servers)?;
         let area = Area::below(connector.clone(), &servers.chroot);
         let loads: Result<Vec<Load>, _> = self
@@ -134,10 +135,8 @@ impl Bench {
         let removed = remove(&area);
         if self.json && measured.is_ok() {
             let is_complete = outcomes.len() == loads.len();
-            print(
-                &serde_json::json!({ "servers": self.servers, "complete": is_complete, "results": outcomes })
-                    .to_string(),
-            );
+            let result = serde_json::json!({ "servers": named.text, "complete": is_complete, "results": outcomes });
+            print(&json::escaped(result));
         }
         if let (Err(failure), Err(_)) = (&measured, &removed) {
             say("bench", &failure.text);
@@ -221,6 +220,7 @@ fn stop_on_signals(node: &str) -> Result<(Arc<Control>, Arc<AtomicU8>), Failure>
             );
         } else if first.get().is_some_and(|first| first.elapsed() > REPEATS_WITHIN) {
             say("bench", left_behind(&node));
+            json::print_notes();
             process::exit(signal_code.into());
         }
     })?;

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use zebu_server::config::{Config, ExplainedSetting, Explanation, Level, Place, SettingState, explain};
 
 use crate::common::exit_codes;
+use crate::common::json::escaped;
 use crate::common::log::Written;
 use crate::common::options::{Defines, Outcome, ReportOptions};
 use crate::common::text::one_line;
@@ -21,8 +22,8 @@ use crate::common::text::one_line;
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu check-config /etc/zookeeper/conf/zoo.cfg
-  zebu check-config --quiet zoo.cfg              only warnings and errors
-  zebu check-config --strict --quiet zoo.cfg     for scripts: an unknown key is a failure too
+  zebu check-config --quiet zoo.cfg              # only warnings and errors
+  zebu check-config --strict --quiet zoo.cfg     # for scripts: an unknown key is a failure too
   zebu check-config --json zoo.cfg | jq '.settings[] | select(.state != \"in force\")'
 
 Passwords are never printed, nor are the values of unknown keys, which could be passwords.
@@ -186,7 +187,7 @@ impl Checked {
             "settings": self.settings(is_quiet).map(setting).collect::<Vec<Value>>(),
             "notes": self.notes(is_quiet).map(|(level, text)| note(level, &text)).collect::<Vec<Value>>(),
         });
-        format!("{document:#}\n")
+        escaped(format_args!("{document:#}\n"))
     }
 }
 

@@ -1,16 +1,20 @@
 //! `zebu health`: checks a server's health. Readiness and liveness probes can use this command on machines that have no
 //! HTTP client.
 
+use std::ffi::OsStr;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
+use clap::builder::{EnumValueParser, PossibleValue, TypedValueParser};
 use clap::{Args, ValueEnum};
+use zebu_client::Server;
 use zebu_client::ensemble::Ask;
 use zebu_client::words::{self, Level};
-use zebu_client::{Server, Servers};
 
 use crate::common::exit_codes::{self, Failure};
+use crate::common::options;
 use crate::common::protection::ProtectionOptions;
+use crate::common::servers::{Named, ServerOption};
 
 /// Ports to query if no address is given: the default admin port and the default client port.
 const DEFAULT_PORTS: [u16; 2] = [8080, 2181];
@@ -28,23 +32,61 @@ pub(crate) const CODES: [(u8, &str); 3] = [
 /// servers also understand.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
-  zebu health                       the server on this machine serves clients
-  zebu health live                  it answers at all; restart it otherwise
-  zebu health ready zk1:8080        admin port
-  zebu health ready zk1:2181        client port
-  HEALTHCHECK CMD [\"zebu\", \"health\"]", &CODES))]
+  zebu health                       # the server on this machine serves clients
+  zebu health live                  # it answers at all; restart it otherwise
+  zebu health ready zk1:8080        # admin port
+  zebu health ready zk1:2181        # client port
+
+In a Dockerfile: HEALTHCHECK CMD [\"zebu\", \"health\"]", &CODES))]
 pub(crate) struct Health {
     /// Question to ask.
-    #[arg(value_enum, default_value = "ready")]
-    question: Question,
-    /// Admin port or client port [default: 127.0.0.1:8080, then 127.0.0.1:2181]
-    #[arg(value_name = "HOST:PORT")]
-    server: Option<String>,
-    /// Time limit for each answer, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    #[arg(value_name = "QUESTION", default_value = "ready", value_parser = FirstWord)]
+    first: First,
+    /// Admin port or client port; the same as --server. On this machine, 8080 and then 2181 are tried.
+    #[arg(value_name = "HOST:PORT", conflicts_with = "servers")]
+    address: Option<String>,
+    #[command(flatten)]
+    server: ServerOption,
+    /// Time limit for each answer. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "2s", value_parser = options::timeout_ms(options::ANSWER_MS_MAX))]
     timeout: u32,
     #[command(flatten)]
     protection: ProtectionOptions,
+}
+
+/// The first argument. As the question is optional, it can also be the address.
+#[derive(Clone)]
+enum First {
+    Question(Question),
+    Address(String),
+}
+
+#[derive(Clone)]
+struct FirstWord;
+
+impl TypedValueParser for FirstWord {
+    type Value = First;
+
+    fn parse_ref(&self, command: &clap::Command, arg: Option<&clap::Arg>, word: &OsStr) -> Result<First, clap::Error> {
+        // A plain word could be a host too, but is more likely a mistyped question.
+        match word
+            .to_str()
+            .filter(|word| word.contains([':', '.']) || *word == "localhost")
+        {
+            Some(address) => Ok(First::Address(address.to_owned())),
+            None => EnumValueParser::new()
+                .parse_ref(command, arg, word)
+                .map(First::Question),
+        }
+    }
+
+    fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {
+        Some(Box::new(
+            Question::value_variants()
+                .iter()
+                .filter_map(Question::to_possible_value),
+        ))
+    }
 }
 
 /// The kind of health check to run.
@@ -143,14 +185,14 @@ impl Health {
 
     fn answer(&self) -> Result<String, Failure> {
         let ask = self.protection.ask_without_login(self.timeout)?;
-        let servers = match &self.server {
-            Some(text) => {
-                let named = Servers::parse(text)?;
-                match named.servers.len() {
-                    1 => named.servers,
-                    _ => return Err(Failure::of_arguments(format!("{text}: name exactly one server"))),
-                }
-            }
+        let named = match (&self.first, &self.address) {
+            (First::Address(text), None) if self.server.servers.is_none() => Some(Named::typed(text)),
+            (First::Address(_), _) => return Err(Failure::of_arguments("name exactly one server".to_owned())),
+            (First::Question(_), Some(text)) => Some(Named::typed(text)),
+            (First::Question(_), None) => self.server.named(&self.protection),
+        };
+        let servers = match named {
+            Some(named) => vec![named.only()?],
             None => DEFAULT_PORTS.map(|port| Server::new("127.0.0.1", port)).into(),
         };
         let mut reason = String::new();
@@ -166,7 +208,11 @@ impl Health {
     /// Runs the health check on one port. Returns `Ok(Ok(_))` if the server is healthy, `Ok(Err(_))` if it is
     /// unhealthy, and `Err(_)` if the response is missing or inconclusive.
     fn ask(&self, ask: &Ask, server: &Server) -> Result<Result<String, String>, String> {
-        let (path, _) = self.question.page();
+        let question = match self.first {
+            First::Question(question) => question,
+            First::Address(_) => Question::Ready,
+        };
+        let (path, _) = question.page();
         let send = |request: &str| {
             let answered = ask.send(server, request);
             answered.map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
@@ -175,15 +221,15 @@ impl Health {
         // client port simply closes the connection when it receives an HTTP request, except that it fails `/startupz`
         // while the data is being loaded: no four-letter word tells this state from a missing quorum.
         if let Ok(response) = send(&format!("GET {path} HTTP/1.0\r\nHost: {server}\r\n\r\n"))
-            && let Some(answer) = self.question.by_page(&response)
+            && let Some(answer) = question.by_page(&response)
         {
             return Ok(answer);
         }
-        let word = self.question.word();
+        let word = question.word();
         let response = send(word).map_err(|error| format!("{server} does not answer: {error}"))?;
         let unclear =
             || format!("{server} does not report its health; it needs an admin port, or 4lw.commands.whitelist={word}");
-        self.question.by_word(&response).ok_or_else(unclear)
+        question.by_word(&response).ok_or_else(unclear)
     }
 }
 

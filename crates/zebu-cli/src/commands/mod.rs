@@ -9,6 +9,7 @@ pub(crate) mod ensemble;
 pub(crate) mod health;
 pub(crate) mod inspect;
 pub(crate) mod manual;
+pub(crate) mod nodes;
 pub(crate) mod past;
 pub(crate) mod pod;
 pub(crate) mod purge;

@@ -29,7 +29,7 @@ use crate::common::snapshot::is_undamaged;
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu purge -n 3 /var/lib/zookeeper
-  zebu purge -n 5 /var/log/zookeeper /var/lib/zookeeper    dataLogDir, then dataDir", &CODES))]
+  zebu purge -n 5 /var/log/zookeeper /var/lib/zookeeper    # dataLogDir, then dataDir", &CODES))]
 pub(crate) struct Purge {
     /// The transaction log directory: dataLogDir if that is set, otherwise dataDir. Its folder version-2 works too.
     log_dir: PathBuf,

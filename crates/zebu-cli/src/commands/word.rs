@@ -4,16 +4,17 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
-use zebu_client::Servers;
 use zebu_client::words;
 
 use crate::common::exit_codes::{Failure, fail};
+use crate::common::options;
 use crate::common::protection::ProtectionOptions;
+use crate::common::servers::{Named, ServerOption};
 
 /// Send a four-letter word to a server, and print the answer.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zebu word ruok                    check that the local server is running
+  zebu word ruok                    # check that the local server is running
   zebu word srvr zk1:2181
   zebu word mntr zk1:2181 | grep zk_server_state
   zebu word srvr zk1:2281 --trust-store ca.pem --key-store me.pem
@@ -23,11 +24,13 @@ and 2 if the arguments are invalid.")]
 pub(crate) struct Word {
     /// The four-letter word; the server's 4lw.commands.whitelist must allow it.
     word: String,
-    /// The server's address for clients.
-    #[arg(value_name = "HOST:PORT", default_value = "localhost:2181")]
-    server: String,
-    /// Time limit for the answer, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    /// The same as --server.
+    #[arg(value_name = "HOST:PORT", conflicts_with = "servers")]
+    address: Option<String>,
+    #[command(flatten)]
+    server: ServerOption,
+    /// Time limit for the answer. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = options::timeout_ms(options::ANSWER_MS_MAX))]
     timeout: u32,
     #[command(flatten)]
     protection: ProtectionOptions,
@@ -53,11 +56,8 @@ impl Word {
             let text = format!("{:?} is not a four-letter word", self.word);
             return Err(Failure::of_arguments(text));
         }
-        let named = Servers::parse(&self.server)?;
-        let [server] = &named.servers[..] else {
-            let text = format!("{}: name exactly one server", self.server);
-            return Err(Failure::of_arguments(text));
-        };
+        let named = self.address.as_deref().map(Named::typed);
+        let server = &named.unwrap_or_else(|| self.server.or_local(&self.protection)).only()?;
         let ask = self.protection.ask_without_login(self.timeout)?;
         // If TLS is off, suggest turning it on in error messages. Sending plaintext to a TLS port results in a timeout
         // or a closed connection, which gives the user no clue about the cause.

@@ -6,7 +6,9 @@ use std::process::ExitCode;
 
 use zebu_client::ServersError;
 
+use crate::common::json;
 use crate::common::protection::ProtectionError;
+use crate::common::text::visible_text;
 
 /// A command's exit codes and their meanings.
 pub(crate) type Codes = [(u8, &'static str)];
@@ -52,7 +54,10 @@ impl From<ProtectionError> for Failure {
 
 /// Prints why a command has failed, and returns its exit code. That code is right even if nobody reads the message.
 pub(crate) fn fail(code: u8, why: impl Display) -> ExitCode {
-    let _ = writeln!(io::stderr(), "error: {why}");
+    match json::is_requested() {
+        true => json::print_error(serde_json::json!({ "message": why.to_string() })),
+        false => _ = writeln!(io::stderr(), "error: {}", visible_text(&why.to_string())),
+    }
     ExitCode::from(code)
 }
 

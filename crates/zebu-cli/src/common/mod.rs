@@ -3,12 +3,15 @@
 pub(crate) mod acl;
 pub(crate) mod date;
 pub(crate) mod exit_codes;
+pub(crate) mod help;
+pub(crate) mod json;
 pub(crate) mod log;
 pub(crate) mod options;
 pub(crate) mod path;
 pub(crate) mod processes;
 pub(crate) mod protection;
 pub(crate) mod rises;
+pub(crate) mod servers;
 pub(crate) mod size;
 pub(crate) mod snapshot;
 pub(crate) mod source;

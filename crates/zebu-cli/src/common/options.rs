@@ -1,25 +1,30 @@
 //! Options that several commands have.
 
-use std::path::PathBuf;
 use std::time::Duration;
-use std::{env, fs};
 
 use clap::Args;
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use jiff::SignedDuration;
+use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
+use jiff::{Span, SpanRelativeTo};
 use zebu_client::{ClientConfig, Connector, Servers};
-use zebu_proto::{Secret, text};
 use zebu_server::config::SystemProperties;
 
 use crate::common::exit_codes::Failure;
+use crate::common::json;
 use crate::common::protection::ProtectionOptions;
+
+/// Size of the largest request and reply of a session.
+pub(crate) const FRAME_BYTES_MAX: usize = 64 << 20;
+/// The longest session timeout that the protocol can express.
+pub(crate) const SESSION_MS_MAX: u32 = i32::MAX.unsigned_abs();
+/// The longest wait for one answer.
+pub(crate) const ANSWER_MS_MAX: u32 = 600_000;
 
 /// Settings that are given on the command line.
 #[derive(Args, Clone)]
 pub(crate) struct Defines {
     /// A system property of the Java server, or a key of zoo.cfg; may be repeated.
     #[arg(short = 'D', value_name = "NAME=VALUE")]
-    define: Vec<String>,
+    pub(crate) define: Vec<String>,
 }
 
 impl Defines {
@@ -55,42 +60,14 @@ pub(crate) enum Outcome {
     HasWarnings = 3,
 }
 
-/// The login for ACLs of the scheme `digest`.
-#[derive(Args)]
-pub(crate) struct AuthOptions {
-    /// Read USER:PASSWORD from this file, and log in as `addauth digest` does. Alternatively, set ZEBU_AUTH.
-    #[arg(long, value_name = "FILE")]
-    auth_file: Option<PathBuf>,
-}
-
-impl AuthOptions {
-    /// Returns `USER:PASSWORD`, if given.
-    pub(crate) fn digest(&self) -> Result<Option<Secret>, Failure> {
-        let (origin, bytes) = match (&self.auth_file, env::var_os("ZEBU_AUTH")) {
-            (Some(file), _) => (file.display().to_string(), fs::read(file)),
-            (None, Some(value)) if !value.is_empty() => ("ZEBU_AUTH".to_owned(), Ok(value.into_encoded_bytes())),
-            (None, _) => return Ok(None),
-        };
-        let bytes = bytes.map_err(|error| Failure::of_arguments(format!("cannot read {origin}: {error}")))?;
-        match text::decode(&bytes).trim_matches('\n') {
-            line if line.contains(':') && !line.contains('\n') => Ok(Some(line.into())),
-            _ => Err(Failure::of_arguments(format!(
-                "{origin} must contain one line: USER:PASSWORD"
-            ))),
-        }
-    }
-}
-
 /// Options of a command that opens a session. Flatten them last, because they end under the heading for TLS and SASL.
 #[derive(Args)]
 pub(crate) struct SessionOptions {
-    /// Session timeout to request, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    /// Session timeout to request, such as 10s. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = timeout_ms(SESSION_MS_MAX))]
     timeout: u32,
     #[command(flatten)]
-    auth: AuthOptions,
-    #[command(flatten)]
-    protection: ProtectionOptions,
+    pub(crate) protection: ProtectionOptions,
 }
 
 impl SessionOptions {
@@ -100,22 +77,55 @@ impl SessionOptions {
             servers: servers.servers.clone(),
             timeout: Duration::from_millis(self.timeout.into()),
             read_only: false,
-            frame_bytes_max: 64 << 20,
+            frame_bytes_max: FRAME_BYTES_MAX,
             protection: self.protection.protection(&self.protection.java_properties()?)?,
         };
-        let digest = self.auth.digest()?;
+        let digest = self.protection.digest()?;
         Ok(Connector { config, digest })
     }
 }
 
-/// Parses a duration such as `500ms` or `2m`. A number alone means seconds.
-pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text.parse::<SignedDuration>().or_else(|_| format!("{text}s").parse());
+/// Parses a duration such as `500ms`, `2m` or `7d`. The unit is required.
+pub(crate) fn duration_with_unit(text: &str) -> Result<Duration, &'static str> {
+    let parsed = text
+        .parse()
+        .and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
     let duration = parsed.ok().and_then(|duration| Duration::try_from(duration).ok());
     // The bound keeps sums with the present time from overflowing.
     duration
         .filter(|duration| duration.as_secs() <= u32::MAX.into())
-        .ok_or("expected a duration such as 500ms, 30s, 5m or 2h")
+        .ok_or("expected a duration such as 500ms, 30s, 5m, 2h or 7d")
+}
+
+/// Parses a duration. A number alone means seconds.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    duration_with_unit(text).or_else(|error| match text.parse::<f64>() {
+        Ok(_) => duration_with_unit(&format!("{text}s")),
+        Err(_) => Err(error),
+    })
+}
+
+/// Parses a duration into milliseconds. A number alone means milliseconds.
+pub(crate) fn milliseconds(text: &str) -> Option<u64> {
+    let with_unit = || duration_with_unit(text).ok()?.as_millis().try_into().ok();
+    text.parse().ok().or_else(with_unit)
+}
+
+/// Returns the parser for a `--timeout` of up to `ms_max` milliseconds.
+pub(crate) fn timeout_ms(ms_max: u32) -> impl Fn(&str) -> Result<u32, String> + Clone {
+    move |text| {
+        let ms = milliseconds(text).and_then(|ms| u32::try_from(ms).ok());
+        ms.filter(|ms| (1..=ms_max).contains(ms))
+            .ok_or_else(|| format!("expected a duration such as 500ms or 5s, from 1ms to {ms_max}ms"))
+    }
+}
+
+/// Hides a display of progress with `--json`. Over `ssh -t`, its control characters would end up in the document.
+pub(crate) fn unless_json(bar: ProgressBar) -> ProgressBar {
+    if json::is_requested() {
+        bar.set_draw_target(ProgressDrawTarget::hidden());
+    }
+    bar
 }
 
 /// Returns a display of progress on standard error. It appears only on a terminal, and disappears when dropped.
@@ -128,7 +138,28 @@ pub(crate) fn progress(what: &'static str, total: Option<u64>) -> ProgressBar {
         None => (ProgressBar::no_length(), "{msg} {human_pos}"),
     };
     let style = ProgressStyle::with_template(template).expect("both templates are valid");
-    bar.with_style(style)
+    unless_json(bar)
+        .with_style(style)
         .with_message(what)
         .with_finish(ProgressFinish::AndClear)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_without_a_unit_keeps_the_unit_of_its_option() {
+        assert_eq!(duration("5"), Ok(Duration::from_secs(5)));
+        assert_eq!(duration("0.5"), Ok(Duration::from_millis(500)));
+        assert_eq!(duration("2d"), Ok(Duration::from_hours(48)));
+        assert_eq!(
+            ["5", "5ms", "1.5s", "1m30s"].map(milliseconds),
+            [5, 5, 1500, 90_000].map(Some)
+        );
+        assert!(duration_with_unit("5").is_err());
+        for wrong in ["", "0", "-1s", "1us", "11s", "5x", "1mo", "99999999999d"] {
+            assert!(timeout_ms(10_000)(wrong).is_err(), "{wrong}");
+        }
+    }
 }

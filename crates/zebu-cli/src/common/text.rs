@@ -1,7 +1,8 @@
 //! Prints text that comes from servers, clients and files.
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
+
+use crate::common::json;
 
 /// Escapes control characters, so that foreign text cannot inject extra lines or terminal escape sequences.
 pub(crate) fn one_line(text: &str) -> String {
@@ -58,7 +59,5 @@ pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
 
 /// Prints a message of the command `name`. Standard output belongs to the program.
 pub(crate) fn say(name: &str, text: impl Display) {
-    let line = visible_text(&format!("zebu {name}: {text}\n"));
-    // Ignore errors: the program must be supervised even if nobody reads the messages.
-    let _ = io::stderr().write_all(line.as_bytes());
+    json::note(visible_text(&format!("zebu {name}: {text}")));
 }

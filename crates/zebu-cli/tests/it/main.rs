@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails says where")]
 
 mod activity;
+mod alike;
 mod backup;
 mod bench;
 mod check_config;
@@ -10,8 +11,11 @@ mod copies;
 mod descriptors;
 mod doctor;
 mod ensemble;
+mod examples;
+mod local;
 mod log;
 mod manual;
+mod nodes;
 mod operators;
 mod past;
 mod repair;
@@ -21,5 +25,6 @@ mod serving;
 mod shell;
 mod signals;
 mod status;
+mod terminal;
 mod tls;
 mod version;

@@ -33,14 +33,19 @@ impl Drop for Serving {
 
 impl Serving {
     /// Runs `command` with a free port, and waits until clients can connect. `command` must end with `zebu serve`.
-    pub(crate) fn start(mut command: Command) -> Self {
+    pub(crate) fn start(command: Command) -> Self {
+        Self::start_with(command, &[])
+    }
+
+    /// Like [`Self::start`], with arguments that override the usual ones.
+    pub(crate) fn start_with(mut command: Command, last: &[&str]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         command.args(["-D", "clientPort=0", "-D", "clientPortAddress=127.0.0.1"]);
         // Disable the admin server: its default port is fixed, and another server may be using it.
         command.args(["-D", "admin.enableServer=false"]);
         command.arg("-D").arg(format!("dataDir={}", dir.path().display()));
         command.arg("--ready-file").arg(dir.path().join("ready"));
-        let process = command.spawn().unwrap();
+        let process = command.args(last).spawn().unwrap();
         let mut server = Self { process, dir };
         let deadline = Instant::now() + PATIENCE;
         while !fs::read(server.ready_file()).is_ok_and(|text| text.ends_with(b"\n")) {
@@ -59,6 +64,10 @@ impl Serving {
     /// Returns the server's client address.
     pub(crate) fn address(&self) -> String {
         fs::read_to_string(self.ready_file()).unwrap().trim().to_owned()
+    }
+
+    pub(crate) fn data(&self) -> &Path {
+        self.dir.path()
     }
 
     pub(crate) fn id(&self) -> u32 {

@@ -168,18 +168,18 @@ fn status_of_one_server_finds_the_whole_ensemble() {
     ensemble.run(number);
     ensemble.until(&other, |document| document["ok"] == true);
 
-    // Kill all servers but one. The remaining server does not serve clients, and does not report its server list.
+    // Kill all servers but one. The remaining server does not serve clients, but still knows the others.
     for gone in (0..3).filter(|gone| *gone != number) {
         ensemble.kill(gone);
     }
     let name = ensemble.clients[number].to_string();
-    let expected = format!("{name} does not serve clients: ");
+    let expected = "no quorum: only 1 of 3 voters are reachable; missing: server.";
     let document = ensemble.until(&name, |document| {
         let first = problems(document).first().copied();
-        first.is_some_and(|problem| problem.starts_with(&expected))
+        first.is_some_and(|problem| problem.starts_with(expected))
     });
     assert_eq!(document["servers"][0]["state"], "not serving");
-    assert_eq!(problems(&document).len(), 1, "{document:#}");
+    assert_eq!(problems(&document).len(), 4, "{document:#}");
 }
 
 #[test]

@@ -18,8 +18,9 @@ use zebu_client::words::Product;
 use zebu_proto::{Secret, Sid};
 
 use crate::common::exit_codes::{Codes, Failure, INVALID_ARGUMENTS, fail};
-use crate::common::options::AuthOptions;
+use crate::common::options;
 use crate::common::protection::ProtectionOptions;
+use crate::common::servers::ServerOption;
 
 /// Commands that show who does what.
 #[derive(clap::Subcommand)]
@@ -57,25 +58,17 @@ pub(crate) const WHO_CODES: &Codes = &[
 /// The options of both commands.
 #[derive(clap::Args)]
 struct Options {
-    /// One or more servers. The other members of their ensemble are found as by `zebu status`.
-    #[arg(
-        short,
-        long,
-        value_name = "HOST:PORT[,HOST:PORT...]",
-        default_value = "localhost:2181"
-    )]
-    server: String,
+    #[command(flatten)]
+    server: ServerOption,
     /// Print JSON instead of text.
     #[arg(long)]
     json: bool,
     /// Admin port of Java servers that do not allow the four-letter word `cons`.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
     admin_port: u16,
-    /// Time limit for each answer, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    /// Time limit for each answer. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = options::timeout_ms(options::ANSWER_MS_MAX))]
     timeout: u32,
-    #[command(flatten)]
-    auth: AuthOptions,
     #[command(flatten)]
     protection: ProtectionOptions,
 }
@@ -92,11 +85,11 @@ struct Ensemble {
 }
 
 impl Ensemble {
-    fn find(options: &Options) -> Result<Self, Failure> {
+    fn find(options: &Options, named: Servers) -> Result<Self, Failure> {
         let mut ensemble = Self {
-            named: Servers::parse(&options.server)?,
+            named,
             ask: options.protection.ask(options.timeout)?,
-            login: options.auth.digest()?,
+            login: options.protection.digest()?,
             admin_port: options.admin_port,
             members: Vec::new(),
             unplaced: Vec::new(),

@@ -4,10 +4,13 @@ use std::io::{self, IsTerminal as _};
 use std::thread;
 use std::time::Duration;
 
+use zebu_client::Servers;
+
 use super::load::Meter;
 use super::screen::{self, Order};
 use super::{Ensemble, Options, TOP_CODES, print};
 use crate::common::exit_codes::{self, Failure};
+use crate::common::json::escaped;
 use crate::common::options::duration;
 
 /// Keeps a mistyped interval from loading the servers.
@@ -16,7 +19,7 @@ const INTERVAL_MIN: Duration = Duration::from_millis(100);
 const FIRST_INTERVAL: Duration = Duration::from_secs(1);
 
 const HELP: &str = "Examples:
-  zebu top -s zk1:2181                      live; q ends it, and a, r and w change the order
+  zebu top -s zk1:2181                      # live; q ends it, and a, r and w change the order
   zebu top -s zk1:2181 --sort writes --once
   zebu top -s zk1:2181 --json | jq '.paths[0]'
 
@@ -50,14 +53,13 @@ pub(crate) struct Top {
 
 impl Top {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        let ensemble = Ensemble::find(&self.options)?;
-        if !ensemble.named.chroot.is_empty() {
-            let text = format!(
-                "the load of servers does not depend on a path; leave out {}",
-                ensemble.named.chroot
-            );
-            return Err(Failure::of_arguments(text));
-        }
+        let servers = self
+            .options
+            .server
+            .or_local(&self.options.protection)
+            .without_chroot()?;
+        let chroot = String::new();
+        let ensemble = Ensemble::find(&self.options, Servers { servers, chroot })?;
         let interval = self.interval.max(INTERVAL_MIN);
         let mut meter = Meter::new(ensemble);
         let mut report = meter.measure();
@@ -78,7 +80,7 @@ impl Top {
         for number in 1.. {
             let shown = self.sort.busiest(&report, self.limit);
             let text = match self.options.json {
-                true => serde_json::json!(shown).to_string(),
+                true => escaped(serde_json::json!(shown)),
                 false => screen::text(&shown, usize::MAX),
             };
             if !print(&text)? || number == self.count.unwrap_or(1) {

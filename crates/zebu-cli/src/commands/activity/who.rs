@@ -14,6 +14,7 @@ use zebu_proto::{ErrorCode, SessionId};
 
 use super::{Ensemble, Options, WHO_CODES, cell, one_line, print};
 use crate::common::exit_codes::{self, Failure};
+use crate::common::json::escaped;
 use crate::common::path::{Chroot, NodePath};
 use crate::common::text::table;
 
@@ -24,7 +25,7 @@ const SEQUENCE_DIGITS: usize = 10;
 
 const HELP: &str = "Examples:
   zebu who /controller -s zk1:2181
-  zebu who /locks/nightly -s zk1:2181       the holder of a lock, then those who wait
+  zebu who /locks/nightly -s zk1:2181       # the holder of a lock, then those who wait
   zebu who /controller --json | jq -r '.owners[0].address'";
 
 /// Name the client that owns an ephemeral node.
@@ -54,7 +55,8 @@ struct Owner {
 impl Who {
     pub(super) fn run(&self) -> Result<(), Failure> {
         let path = NodePath::parse(&self.path).map_err(|error| Failure::of_arguments(error.to_string()))?;
-        let ensemble = Ensemble::find(&self.options)?;
+        let named = self.options.server.or_local(&self.options.protection).parse()?;
+        let ensemble = Ensemble::find(&self.options, named)?;
         let chroot = Chroot::new(ensemble.named.chroot.clone());
         let mut notes = Vec::new();
         let nodes = connect(&ensemble).and_then(|client| {
@@ -86,7 +88,7 @@ impl Who {
             });
         }
         let text = match self.options.json {
-            true => json!({ "owners": owners, "notes": notes }).to_string(),
+            true => escaped(json!({ "owners": owners, "notes": notes })),
             false => text(&owners, &notes),
         };
         print(text.trim_end()).map(drop)

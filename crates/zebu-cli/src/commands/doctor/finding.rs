@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 
 use serde_json::json;
 
+use crate::common::json::escaped;
 use crate::common::text::one_line;
 
 /// How serious a finding is.
@@ -120,7 +121,7 @@ impl Findings {
             "worst": self.worst().name(),
             "findings": findings.collect::<Vec<_>>(),
         });
-        format!("{document:#}\n")
+        escaped(format_args!("{document:#}\n"))
     }
 }
 

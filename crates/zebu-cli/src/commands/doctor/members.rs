@@ -9,6 +9,7 @@ use zebu_client::Server;
 use zebu_client::control::GetSettings;
 use zebu_client::ensemble::{Ask, Seen, Survey, in_parallel, newest_list};
 use zebu_client::words::{self, Mode, Product, Refusal};
+use zebu_proto::Secret;
 use zebu_server::Config;
 
 use super::finding::Findings;
@@ -48,6 +49,8 @@ pub(super) struct Members<'a> {
     /// might not be running.
     pub(super) are_named: bool,
     pub(super) config: Option<&'a Config>,
+    /// `USER:PASSWORD`, for servers that do not show their list to everybody.
+    pub(super) login: Option<Secret>,
 }
 
 impl Members<'_> {
@@ -66,7 +69,8 @@ impl Members<'_> {
             }
             return;
         }
-        let mut seen = in_parallel(&self.servers, |server| ask.query(server));
+        let login = self.login.as_ref().map(Secret::reveal);
+        let mut seen = in_parallel(&self.servers, |server| ask.query_with_state(server, login));
         let is_silent = |one: &Seen| matches!(one.served, Err(Refusal::Silent(_)));
         if !self.are_named && seen.iter().all(is_silent) {
             let servers: Vec<String> = self.servers.iter().map(Server::to_string).collect();
@@ -135,8 +139,13 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
         findings.good("members", state);
     }
     // No separate advice is needed, because each problem description already includes it.
+    let earlier = findings.0.len();
     for problem in verdict.problems {
         findings.problem("members", problem, "");
+    }
+    if verdict.lacks_quorum {
+        // An outage comes before the findings about this machine.
+        findings.0[..=earlier].rotate_right(1);
     }
     for warning in verdict.warnings {
         findings.warning("members", warning, "");
@@ -432,6 +441,7 @@ mod tests {
             servers: vec![one.clone()],
             are_named: true,
             config: Some(&config),
+            login: None,
         };
         let ask = Ask {
             protection: Protection::default(),

@@ -22,8 +22,9 @@ use zebu_server::Config;
 use zebu_server::config::explain;
 
 use crate::common::exit_codes;
-use crate::common::options::{Defines, Outcome, ReportOptions};
+use crate::common::options::{self, Defines, Outcome, ReportOptions};
 use crate::common::protection::ProtectionOptions;
+use crate::common::servers::ServerOption;
 use finding::{Findings, Severity};
 use members::Members;
 
@@ -32,25 +33,27 @@ use members::Members;
 /// Given a configuration file, checks this machine's disks, free space, data directory, certificates, clock and
 /// resource limits. Also checks the servers listed in the file. Given only addresses, checks just those servers.
 #[derive(Args)]
-#[command(arg_required_else_help = true, after_help = exit_codes::help("Examples:
-  zebu doctor /etc/zookeeper/conf/zoo.cfg       this server, and the others in its list
-  zebu doctor zk1:2181 zk2:2181 zk3:2181        only the running servers
-  zebu doctor zoo.cfg zk1:2181                  this server's files, and one running server
-  zebu doctor --quiet --json zoo.cfg            warnings and problems, for scripts
+#[command(after_help = exit_codes::help("Examples:
+  zebu doctor /etc/zookeeper/conf/zoo.cfg       # this server, and the others in its list
+  zebu doctor zk1:2181 zk2:2181 zk3:2181        # only the running servers
+  zebu doctor zoo.cfg zk1:2181                  # this server's files, and one running server
+  zebu doctor --quiet --json zoo.cfg            # warnings and problems, for scripts
 
 A running server is not disturbed. On its disk, the time for a flush is measured for about a second with a file of 1 MiB, which is
 removed. Only the servers named here or in the file are asked, with four-letter words; for all checks they need
 4lw.commands.whitelist=srvr,mntr,conf,hash,dump. If the file has no client port for a server, the port of this server is tried.", &CODES))]
 pub(crate) struct Doctor {
     /// A configuration file (zoo.cfg), and client addresses of servers.
-    #[arg(value_name = "FILE | HOST:PORT", required = true)]
+    #[arg(value_name = "FILE | HOST:PORT")]
     subjects: Vec<String>,
+    #[command(flatten)]
+    server: ServerOption,
     #[command(flatten)]
     defines: Defines,
     #[command(flatten)]
     report: ReportOptions,
-    /// Time limit for each answer from a server, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    /// Time limit for each answer from a server. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = options::timeout_ms(options::ANSWER_MS_MAX))]
     timeout: u32,
     #[command(flatten)]
     protection: ProtectionOptions,
@@ -83,7 +86,14 @@ impl Doctor {
     }
 
     fn examine(&self) -> Result<Findings, String> {
-        let (file, named) = subjects(&self.subjects)?;
+        let (file, mut named) = subjects(&self.subjects)?;
+        // A file names its own servers, which ZEBU_SERVER must not replace with those of another ensemble.
+        if self.server.servers.is_some() || self.subjects.is_empty() {
+            let more = self.server.named(&self.protection);
+            let more =
+                more.ok_or("name a zoo.cfg or servers, as in `zebu doctor zoo.cfg` or `zebu doctor -s zk1:2181`")?;
+            named = Server::distinct([named, more.without_chroot().map_err(|failure| failure.text)?].concat());
+        }
         let ask = self
             .protection
             .ask_without_login(self.timeout)
@@ -103,6 +113,7 @@ impl Doctor {
                 _ => named,
             },
             config: config.as_ref(),
+            login: self.protection.digest().map_err(|error| error.to_string())?,
         };
         members.examine(&ask, &mut findings);
         Ok(findings)

@@ -24,11 +24,11 @@ const STAGGER: Duration = Duration::from_millis(50);
 /// The server becomes unready, accepts no sessions, gives up the leadership, and closes its connections one by one. It
 /// continues to vote. This lasts until --undo or a restart. Needs the same permission as move-leader.
 #[derive(Args)]
-#[command(mut_arg("servers", |arg| arg.value_name("HOST:PORT").help("Client port of the server to drain")))]
+#[command(mut_arg("servers", |arg| arg.value_name("HOST:PORT").help("Client port of the server to drain [default: the variable ZEBU_SERVER, or else this machine]")))]
 #[command(after_help = exit_codes::help("Examples:
-  zebu drain --auth-file super.txt              the server on this machine; the file has super:PASSWORD
-  zebu drain -s zk2:2181 --over 1m              slowly, with the login in ZEBU_AUTH
-  zebu drain -s zk2:2181 --undo                 accept clients again", &CODES))]
+  zebu drain --auth-file super.txt              # the server on this machine; the file has super:PASSWORD
+  zebu drain -s zk2:2181 --over 1m              # slowly, with the login in ZEBU_AUTH
+  zebu drain -s zk2:2181 --undo                 # accept clients again", &CODES))]
 pub(crate) struct Drain {
     /// Spread the disconnections over this time, such as 30s or 2m.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = duration)]
@@ -48,10 +48,7 @@ pub(crate) struct Drain {
 
 impl Drain {
     pub(super) fn run(&self, operator: &mut Operator) -> Result<Done, Failure> {
-        let [server] = &operator.named[..] else {
-            return Err(Failure::of_arguments("name exactly one server to drain".to_owned()));
-        };
-        let server = &server.clone();
+        let server = &self.options.servers().only()?;
         if let Some(others) = &self.others {
             operator.named.extend(Servers::parse(others)?.servers);
         }

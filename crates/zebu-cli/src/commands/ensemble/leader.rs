@@ -18,8 +18,8 @@ use crate::common::exit_codes::{self, Failure};
 /// Needs the superuser, all permissions on / by name, or the permission for reconfig.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
-  zebu move-leader --auth-file super.txt        to any other voter; the file has super:PASSWORD
-  zebu move-leader 2 -s zk1:2181                to server 2, with the login in ZEBU_AUTH
+  zebu move-leader --auth-file super.txt        # to any other voter; the file has super:PASSWORD
+  zebu move-leader 2 -s zk1:2181                # to server 2, with the login in ZEBU_AUTH
   zebu move-leader --json | jq .leader", &CODES))]
 pub(crate) struct MoveLeader {
     /// The server that is to lead [default: another voter that is ready]

@@ -12,11 +12,11 @@ mod survey;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use serde_json::json;
 use zebu_client::ensemble::printable;
 
 use self::operator::{Done, Operator, Options};
 use crate::common::exit_codes::{self, Failure};
+use crate::common::json;
 
 /// The exit codes of `zebu move-leader`, `zebu drain` and `zebu member`.
 pub(crate) const CODES: [(u8, &str); 3] = [
@@ -50,11 +50,19 @@ impl Command {
 /// Does the work, and prints its result. A closed pipe does not change the exit code.
 fn report(options: &Options, work: impl FnOnce(&mut Operator) -> Result<Done, Failure>) -> ExitCode {
     let result = Operator::new(options).and_then(|mut operator| work(&mut operator));
-    let _ = match (&result, options.json) {
-        (Ok(done), true) => writeln!(io::stdout(), "{:#}", done.json),
-        (Ok(done), false) => writeln!(io::stdout(), "{}", printable(done.text.trim_end())),
-        (Err(failure), true) => writeln!(io::stderr(), "{}", json!({"error": failure.text})),
-        (Err(failure), false) => writeln!(io::stderr(), "error: {}", printable(&failure.text)),
+    let _ = match result {
+        Ok(done) if options.json => writeln!(io::stdout(), "{}", json::escaped(format_args!("{:#}", done.json))),
+        Ok(done) => writeln!(io::stdout(), "{}", printable(done.text.trim_end())),
+        Err(failure) => return fail(&failure),
     };
-    result.map_or_else(|failure| failure.code.into(), |_| ExitCode::SUCCESS)
+    ExitCode::SUCCESS
+}
+
+/// Prints a failure. In JSON, scripts for these commands expect `error` to be a text, not an object.
+pub(crate) fn fail(failure: &Failure) -> ExitCode {
+    if !json::is_requested() {
+        return exit_codes::fail(failure.code, printable(&failure.text));
+    }
+    json::print_error(failure.text.as_str().into());
+    failure.code.into()
 }

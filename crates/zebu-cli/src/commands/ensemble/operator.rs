@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use serde_json::Value;
+use zebu_client::Server;
 use zebu_client::control::{GetState, Request, State, WithAuth};
 use zebu_client::ensemble::{Ask, CallError, printable};
-use zebu_client::{Server, Servers};
 use zebu_proto::Secret;
 
 use crate::common::exit_codes::Failure;
-use crate::common::options::AuthOptions;
+use crate::common::options;
 use crate::common::protection::ProtectionOptions;
+use crate::common::servers::{Named, ServerOption};
 
 /// Time limit for one answer, in milliseconds.
 const ANSWER_MS: u32 = 3000;
@@ -28,27 +29,25 @@ pub(super) const LOGIN_HINT: &str = "put USER:PASSWORD into a file for --auth-fi
 
 #[derive(Args)]
 pub(super) struct Options {
-    /// Client port of a member. Name all members if their ports differ and are not in their list.
-    #[arg(
-        short,
-        long = "server",
-        value_name = "HOST:PORT[,HOST:PORT...]",
-        default_value = "localhost:2181"
-    )]
-    servers: String,
     #[command(flatten)]
-    auth: AuthOptions,
+    server: ServerOption,
     /// Wait for servers that are down or not started yet, instead of refusing.
     #[arg(long)]
     wait: bool,
-    /// Time limit for each wait, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Time limit for each wait. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = options::timeout_ms(u32::MAX))]
     timeout: u32,
     /// Print one JSON document. An error is printed as JSON on standard error.
     #[arg(long)]
     pub(super) json: bool,
     #[command(flatten)]
     protection: ProtectionOptions,
+}
+
+impl Options {
+    pub(super) fn servers(&self) -> Named {
+        self.server.or_local(&self.protection)
+    }
 }
 
 /// The result of a command, in both forms.
@@ -103,8 +102,8 @@ impl Operator {
     pub(super) fn new(options: &Options) -> Result<Self, Failure> {
         Ok(Self {
             // The members do not depend on the chroot of a connect string.
-            named: Servers::parse(&options.servers)?.servers,
-            auth: options.auth.digest()?,
+            named: options.servers().parse()?.servers,
+            auth: options.protection.digest()?,
             ask: options.protection.ask(ANSWER_MS.min(options.timeout))?,
             timeout: Duration::from_millis(options.timeout.into()),
             waits: options.wait,

@@ -3,7 +3,7 @@
 use zebu_client::Server;
 use zebu_client::control::{GetState, State};
 use zebu_client::ensemble::{CallError, Seen, Survey};
-use zebu_client::words::{self, Configured, Mode, Product, Refusal};
+use zebu_client::words::{self, Mode, Product, Refusal};
 use zebu_proto::Sid;
 use zebu_proto::quorum::{Member, QuorumConfig};
 
@@ -35,19 +35,12 @@ fn query(operator: &Operator, server: &Server) -> Seen {
     let mut seen = Seen::new(server, ask.read(server, "srvr", words::srvr));
     // A leader with `leaderServes=no` does not serve either. A server that may be Java gets no password.
     if seen.runs(Product::Zebu) || (seen.served == Err(Refusal::NotServing) && ask.call(server, &GetState).is_ok()) {
-        seen.state = state_with_list(operator, server).ok();
+        state_with_list(operator, server)
+            .into_iter()
+            .for_each(|state| seen.learn(state));
     }
-    let told = seen.state.as_ref().and_then(|state| {
-        Some(Configured {
-            sid: state.id,
-            list: QuorumConfig::parse(state.members.as_ref()?).ok()?,
-            ..Configured::default()
-        })
-    });
-    match told {
-        Some(told) => seen.configured = Ok(told),
-        None if seen.served.is_ok() => seen.configured = ask.read(server, "conf", words::conf),
-        None => {}
+    if seen.configured.is_err() && seen.served.is_ok() {
+        seen.configured = ask.read(server, "conf", words::conf);
     }
     seen
 }

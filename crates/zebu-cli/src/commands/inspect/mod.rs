@@ -29,7 +29,7 @@ use crate::common::text::one_line;
 #[command(after_help = exit_codes::help("Examples:
   zebu inspect /var/lib/zookeeper/version-2/log.100000001
   zebu inspect /var/lib/zookeeper/version-2/snapshot.100000a3
-  zebu inspect --json snapshot.100000a3 | ncdu -f-      browse the sizes of subtrees
+  zebu inspect --json snapshot.100000a3 | ncdu -f-      # browse the sizes of subtrees
 
 Control characters in paths and data are escaped.", &CODES))]
 pub(crate) struct Inspect {
@@ -77,6 +77,8 @@ enum InspectError {
     EarlyEnd { copy: PathBuf, error: RecordsError },
     #[error("input ended before the question was answered; use -y to answer yes to all")]
     NoAnswer,
+    #[error("{} is a log, and --json is for snapshots; zebu history --json lists changes", .0.display())]
+    NoSnapshot(PathBuf),
     #[error("{}: there is no node {node}", path.display())]
     NoNode { path: PathBuf, node: String },
 }
@@ -108,6 +110,7 @@ impl Inspect {
     fn print(&self, path: &Path, out: &mut dyn Write) -> Result<(), InspectError> {
         let zone = TimeZone::system();
         match FileKind::of(path)? {
+            FileKind::Log if self.json => Err(InspectError::NoSnapshot(path.to_owned())),
             FileKind::Log => log::print(path, &zone, out),
             FileKind::Snapshot(file) if self.json => snapshot::print_sizes(&file, out),
             FileKind::Snapshot(file) => snapshot::print(&file, self.data, &zone, out),

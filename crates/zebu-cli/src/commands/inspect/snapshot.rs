@@ -16,6 +16,7 @@ use zebu_store::SnapshotFile;
 
 use super::{InspectError, one_line};
 use crate::common::date::{self, date};
+use crate::common::json::escaped;
 use crate::common::snapshot::{Part, read};
 
 /// Prints all nodes with their metadata, then the sessions. Reads the file twice, because the number of nodes is
@@ -95,7 +96,7 @@ pub(super) fn print_sizes(file: &SnapshotFile, out: &mut dyn Write) -> Result<()
             path => path.rsplit('/').next().unwrap_or_default(),
         };
         // Give each node its own inode number, because `ncdu` counts entries with the same inode number only once.
-        let node = json!({ "name": name, "asize": bytes, "dsize": bytes, "dev": 0, "ino": index + 1 });
+        let node = escaped(json!({ "name": name, "asize": bytes, "dsize": bytes, "dev": 0, "ino": index + 1 }));
         if nodes.get(index + 1).is_some_and(|(next, _)| is_below(next, path)) {
             write!(out, ",[{node}")?;
             open.push(path);

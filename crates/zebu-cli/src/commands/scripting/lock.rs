@@ -53,7 +53,7 @@ const RELEASE_PATIENCE: Duration = Duration::from_secs(3);
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu lock /locks/migration -- ./migrate.sh
-  zebu lock -s zk1,zk2,zk3 --wait 0 /locks/report -- make report    skip the job if it runs elsewhere
+  zebu lock -s zk1,zk2,zk3 --wait 0 /locks/report -- make report    # skip the job if it runs elsewhere
   zebu lock /locks/db -- sh -c 'writer --token $ZEBU_FENCING_TOKEN'", &CODES))]
 pub(crate) struct Lock {
     /// Give up if the lock is not free within this time, such as 0, 30s or 5m [default: wait forever].

@@ -8,11 +8,12 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{Args, Subcommand};
-use zebu_client::{Connector, Servers};
+use zebu_client::Connector;
 
 use crate::common::exit_codes::Failure;
 use crate::common::options::SessionOptions;
 use crate::common::path::{Chroot, NodePath};
+use crate::common::servers::ServerOption;
 use crate::common::text::say;
 
 /// Commands that run another program.
@@ -39,14 +40,8 @@ impl Command {
 /// A node, and the program to run for it.
 #[derive(Args)]
 struct Script {
-    /// Servers to connect to, and optionally the node to which PATH is relative.
-    #[arg(
-        short,
-        long = "server",
-        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
-        default_value = "localhost:2181"
-    )]
-    servers: String,
+    #[command(flatten)]
+    server: ServerOption,
     /// The node. It need not exist.
     #[arg(value_parser = NodePath::parse)]
     path: NodePath,
@@ -60,7 +55,7 @@ struct Script {
 impl Script {
     /// Returns the way to the servers, and the full path of the node.
     fn target(&self) -> Result<(Connector, String), Failure> {
-        let servers = Servers::parse(&self.servers)?;
+        let servers = self.server.or_local(&self.session.protection).parse()?;
         Ok((
             self.session.connector(&servers)?,
             Chroot::new(servers.chroot).full(&self.path),

@@ -35,11 +35,14 @@ const WAITING_MAX: usize = 64;
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu watch /app/config -- jq .limits
-  zebu watch --initial /app/config -- sh -c 'cat > app.conf && systemctl reload app'", &CODES))]
+  zebu watch --initial --ignore-delete /app/config -- sh -c 'cat >app.new && mv app.new app.conf && systemctl reload app'", &CODES))]
 pub(crate) struct Watch {
     /// Also run the command at the start, with the present value, if the node exists.
     #[arg(short, long)]
     initial: bool,
+    /// Do not run the command when the node is deleted. Otherwise it then runs with empty input.
+    #[arg(long)]
+    ignore_delete: bool,
     #[command(flatten)]
     script: Script,
 }
@@ -65,6 +68,13 @@ impl Watch {
             let value = value.map_err(failed)?;
             let before = std::mem::replace(&mut created, value.as_ref().map(|(_, stat)| stat.czxid));
             let event = match created {
+                None if self.ignore_delete => {
+                    say(
+                        "watch",
+                        format_args!("{} was deleted; the command does not run", self.script.path),
+                    );
+                    continue;
+                }
                 None => "deleted",
                 Some(_) if created == before => "changed",
                 Some(_) => "created",

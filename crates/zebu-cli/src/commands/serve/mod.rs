@@ -1,5 +1,6 @@
 //! `zebu serve`: run a server.
 
+mod local;
 mod systemd;
 
 use std::io::{IsTerminal, Write};
@@ -13,11 +14,14 @@ use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
 use zebu_server::{ExitCode as ServerExit, Server};
 
 use self::systemd::Systemd;
+use crate::common::exit_codes::fail;
 use crate::common::log::Log;
 use crate::common::options::Defines;
 
 /// The name by which `RUST_LOG` and readers of JSON logs know these events, wherever this module lies.
 const TARGET: &str = "zebu::serve";
+/// The largest ensemble of `--ensemble`.
+const MEMBERS_MAX: u16 = 9;
 
 /// Run a server.
 ///
@@ -25,9 +29,10 @@ const TARGET: &str = "zebu::serve";
 /// ZooKeeper would with that configuration.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zebu serve                                  port 2181, data in ./zebu-data
-  zebu serve /etc/zookeeper/conf/zoo.cfg      the file of a Java server
-  zebu serve -D clientPort=0 -D dataDir=/tmp/t   a free port, which the log names
+  zebu serve                                  # port 2181, data in ./zebu-data
+  zebu serve --ensemble 3                     # three servers on this machine, to try failures
+  zebu serve /etc/zookeeper/conf/zoo.cfg      # the file of a Java server
+  zebu serve -D clientPort=0 -D dataDir=/tmp/t   # a free port, which the log names
   SERVER_JVMFLAGS=-Djute.maxbuffer=4194304 zebu serve zoo.cfg
 
 The log goes to standard error. RUST_LOG sets its level: RUST_LOG=warn, RUST_LOG=zebu_server=debug.
@@ -39,6 +44,10 @@ pub(crate) struct Serve {
     /// Once the server is ready, write its client address to this file.
     #[arg(long, value_name = "FILE")]
     ready_file: Option<PathBuf>,
+    /// Run an ensemble of N servers on the loopback address, until Ctrl-C. They take 3 N ports from clientPort on, and keep
+    /// their files in folders below dataDir. -D sets these two, and other settings for all servers.
+    #[arg(long, value_name = "N", conflicts_with = "config", value_parser = clap::value_parser!(u16).range(1..=i64::from(MEMBERS_MAX)))]
+    ensemble: Option<u16>,
 }
 
 /// Where the configuration comes from.
@@ -58,6 +67,11 @@ impl ConfigSource {
 
 impl Serve {
     pub(crate) fn run(&self) -> ExitCode {
+        if let Some(count) = self.ensemble {
+            let result = local::run(count, &self.source.defines, self.ready_file.as_deref());
+            return result.map_or_else(|failure| fail(failure.code, failure.text), |()| ExitCode::SUCCESS);
+        }
+        local::follow_supervisor();
         let log = match Log::start() {
             Ok(log) => log,
             Err(error) => {
@@ -103,9 +117,13 @@ impl Serve {
         };
         raise_descriptor_limit();
         let ports = [config.client, config.secure_client];
+        let scheme = if config.admin.force_https { "https" } else { "http" };
         match Server::start(config) {
             Ok(server) => {
                 let server = started.get_or_init(|| server);
+                if let Some(address) = server.admin_address() {
+                    tracing::info!(target: TARGET, "the console is at {scheme}://{address}/console/");
+                }
                 log_ports(ports, server);
                 self.serve(server, systemd)
             }

@@ -1,4 +1,4 @@
-//! Runs commands from a pipe or a file, one per line.
+//! Runs commands from a pipe or a file, one after the other.
 
 use std::io::{self, BufRead, Cursor, Read as _, Write};
 use std::process::ExitCode;
@@ -12,7 +12,7 @@ use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
 use super::run::Flow;
 use super::sink::{Format, Sink};
-use super::{events, output, report, zk_cli};
+use super::{events, output, report, words, zk_cli};
 
 /// Runs every line, even if an earlier one failed. The exit code is 1 if any line failed.
 ///
@@ -36,7 +36,7 @@ pub(super) fn run(
     let mut has_quit = false;
     let mut line = Vec::new();
     let mut lines = decoded(lines).map_err(ShellError::Input)?;
-    while read_line(&mut lines, &mut line)? {
+    while read_command(&mut lines, &mut line)? {
         match context.run_line(&line, &mut sink) {
             Ok(Flow::Go) if line.trim_ascii().is_empty() => {}
             Ok(Flow::Go) => last_code = 0,
@@ -77,6 +77,24 @@ fn decoded(input: &mut dyn BufRead) -> io::Result<impl BufRead> {
         head = text::decode(&head).into_bytes();
     }
     Ok(Cursor::new(head).chain(input))
+}
+
+/// Reads the lines of the next command: a quoted value can have several. Returns `false` at the end of the input.
+///
+/// # Errors
+/// If it is unclear where a value ends. The script must then stop, because the next line may be a part of the value.
+fn read_command(lines: &mut dyn BufRead, command: &mut Vec<u8>) -> Result<bool, ShellError> {
+    command.clear();
+    let (mut line, mut open) = (Vec::new(), None);
+    while read_line(lines, &mut line)? {
+        command.extend(open.map(|_| b'\n'));
+        command.extend(&line);
+        open = words::open_after(open, &line).map_err(ShellError::Script)?;
+        if open.is_none() {
+            return Ok(true);
+        }
+    }
+    open.map_or(Ok(false), |quote| Err(ShellError::Script(words::Unclosed(quote))))
 }
 
 /// Reads the next line and removes its line ending. Returns `false` at the end of the input.

@@ -11,8 +11,9 @@ use zebu_client::{ClientError, Loss};
 use zebu_proto::ErrorCode;
 
 use super::command::UsageError;
+use super::words::Unclosed;
 use crate::common::exit_codes::Failure;
-use crate::common::path::NodePath;
+use crate::common::path::{NodePath, TOO_DEEP};
 use crate::common::protection::ProtectionError;
 
 /// Why a command failed.
@@ -101,6 +102,9 @@ pub(crate) enum ShellError {
     /// Commands cannot be read from the terminal or the pipe.
     #[error("cannot read commands: {0}")]
     Input(io::Error),
+    /// It is unclear where a value in a script ends.
+    #[error("{0}, or ends within a word of a later line; the rest of the script has not run")]
+    Script(Unclosed),
     /// The session's thread cannot be started.
     #[error("cannot start a session: {0}")]
     Session(io::Error),
@@ -120,6 +124,10 @@ pub(crate) enum TransferError {
     Unreadable(String),
     #[error("{0}; nothing was changed")]
     Counters(String),
+    #[error("a node below {:.60} {TOO_DEEP}; nothing was changed", .0.rsplit_once('/').map_or("", |(parent, _)| parent))]
+    TooDeep(String),
+    #[error("{0} is too large for the server: it needs a request of {1} bytes; nothing was changed")]
+    TooLarge(String, usize),
     #[error("import needs a file here, because standard input is a terminal or has the commands")]
     NoInput,
     #[error("cannot import {0}: {1}; nothing was changed")]
@@ -140,6 +148,7 @@ impl TransferError {
             Self::Counters(..) => {
                 "-counters raise makes any number of writes; -counters try or leave goes on without these numbers, which are then given out again"
             }
+            Self::TooLarge(..) => "raise jute.maxbuffer on all servers, and beyond 64 MiB also --max-frame",
             Self::NoInput => "import PATH FILE, or zebu shell import PATH < FILE",
             Self::Subtree(SubtreeError::Masked(_)) => {
                 "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
@@ -148,7 +157,7 @@ impl TransferError {
                 "the same command with -overwrite does the rest"
             }
             Self::Subtree(SubtreeError::Changed(_)) => "stop the clients that write there, and try again",
-            Self::Subtree(_) | Self::Import(..) | Self::Export(..) => return None,
+            Self::Subtree(_) | Self::TooDeep(_) | Self::Import(..) | Self::Export(..) => return None,
         })
     }
 }
@@ -254,6 +263,7 @@ impl ShellError {
             | Self::Protection(_)
             | Self::File { .. }
             | Self::Input(_)
+            | Self::Script(_)
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -279,6 +289,7 @@ impl ShellError {
             | Self::Protection(_)
             | Self::File { .. }
             | Self::Input(_)
+            | Self::Script(_)
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -302,7 +313,12 @@ impl ShellError {
             Self::Protection(error) => error.hint().map(Into::into),
             Self::Transfer(error) => error.hint().map(Into::into),
             Self::Frozen => Some("zebu restore --path brings nodes back; connect HOST:PORT opens a session".into()),
-            Self::Options(_) | Self::File { .. } | Self::Input(_) | Self::Session(_) | Self::Output(_) => None,
+            Self::Options(_)
+            | Self::File { .. }
+            | Self::Input(_)
+            | Self::Script(_)
+            | Self::Session(_)
+            | Self::Output(_) => None,
         }
     }
 }

@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 use zebu_client::{End, Event, Removed, SessionState};
 
 use super::sink::Format;
+use crate::common::json::escaped;
 use crate::common::path::Chroot;
 
 /// Returns the name of a session state, as shown in the prompt.
@@ -59,7 +60,7 @@ pub(crate) fn shown(event: &Event, chroot: &Chroot, format: Format) -> String {
             };
             format!("{} zxid: {zxid}", text(event, chroot))
         }
-        Format::Json => value(event, chroot).to_string(),
+        Format::Json => escaped(value(event, chroot)),
     }
 }
 

@@ -16,11 +16,10 @@ use std::io::{self, Write};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use serde::{Deserialize, Serialize};
-use serde_json::{Deserializer, Value};
-use zebu_client::subtree::{Node, Numbers, relative};
-use zebu_proto::{Acl, Owner, path, text};
+use zebu_client::subtree::{Node, Numbers};
+use zebu_proto::{Acl, Owner, path};
 
-use crate::common::acl;
+use crate::common::{acl, json};
 
 pub(super) const HEAD: &str = r#"{"zebuExport":2}"#;
 pub(super) const HEAD_WITHOUT_NUMBERS: &str = r#"{"zebuExport":1}"#;
@@ -76,51 +75,20 @@ pub(super) fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
         version: node.numbers.version.cast_signed(),
         counter: node.numbers.counter.cast_signed(),
     };
-    writeln!(out, "{}", serde_json::to_string(&record)?)
+    writeln!(out, "{}", json::escaped(serde_json::to_string(&record)?))
 }
 
-/// Parses a whole export, in any encoding and with any line breaks. All nodes are in the subtree of the first one.
-///
-/// # Errors
-/// Says what is wrong, and where.
-pub(super) fn parse(bytes: Vec<u8>) -> Result<Vec<Node>, String> {
-    let text = match String::from_utf8(bytes) {
-        Ok(text) if text.starts_with(HEAD) || text.starts_with(HEAD_WITHOUT_NUMBERS) => text,
-        Ok(text) => text::decode(text.as_bytes()),
-        Err(error) => text::decode(error.as_bytes()),
-    };
-    let mut values = Deserializer::from_str(&text).into_iter::<Value>();
-    match &values.next().ok_or("it is empty")?.unwrap_or_default()["zebuExport"] {
-        Value::Null => return Err(format!("it is not an export, which starts with {HEAD}")),
-        version if version != 1 && version != 2 => {
-            return Err(format!("it has format {version}, which needs a newer zebu"));
-        }
-        _ => {}
-    }
-    let mut nodes: Vec<Node> = Vec::new();
-    loop {
-        let value = match values.next() {
-            Some(Ok(value)) => value,
-            Some(Err(error)) if !error.is_eof() => return Err(error.to_string()),
-            _ => return Err(format!("it is incomplete: the last line, {END}, is missing")),
-        };
-        let end = values.byte_offset();
-        let here = |reason| format!("line {}: {reason}", text[..end].lines().count());
-        if value["end"] == true {
-            return values
-                .next()
-                .map_or(Ok(nodes), |_| Err(here("more text follows the end".into())));
-        }
-        let node = node(value).map_err(here)?;
-        if let Some(root) = nodes.first().filter(|root| relative(&node.path, &root.path).is_none()) {
-            return Err(here(format!("{} is not below {}", node.path, root.path)));
-        }
-        nodes.push(node);
-    }
+/// Returns the reason of an error. Its line and column count from the start of a document, not of the file.
+pub(super) fn without_place(error: &serde_json::Error) -> String {
+    let text = error.to_string();
+    text.rsplit_once(" at line ")
+        .map_or(&*text, |(reason, _)| reason)
+        .to_owned()
 }
 
-fn node(value: Value) -> Result<Node, String> {
-    let record = Record::deserialize(value).map_err(|error| error.to_string())?;
+/// Parses the document of a node.
+pub(super) fn node(text: &str) -> Result<Node, String> {
+    let record: Record = serde_json::from_str(text).map_err(|error| without_place(&error))?;
     if !path::is_valid(&record.path) {
         return Err(format!("{:?} is not a valid path", record.path));
     }

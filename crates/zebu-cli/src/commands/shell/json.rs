@@ -4,15 +4,14 @@
 //! 64-bit integers. Times are in milliseconds since 1970. A node's data is normally a string in `data`. It is base64 in
 //! `dataBase64` instead if it is not valid UTF-8, or with `get -b` or `get -x`.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Value, json};
-use zebu_proto::{Acl, Stat};
+use zebu_proto::Acl;
 
 use super::command::DataForm;
 use super::error::ShellError;
 use super::outcome::Outcome;
 use crate::common::acl::letters;
+use crate::common::json::{node, stat as stat_value};
 
 /// Converts a result to JSON. The value is a complete document, except for [`Outcome::Path`], [`Outcome::Node`] and
 /// [`Outcome::Warning`], which the caller combines with other results.
@@ -26,7 +25,7 @@ pub(crate) fn value(outcome: &Outcome) -> Value {
         Outcome::Node { json, .. } | Outcome::Report { json, .. } => json.clone(),
         Outcome::Data {
             path, data, form, stat, ..
-        } => data_value(path, data.as_deref(), *form, stat),
+        } => node(path, data.as_deref(), stat, *form == DataForm::Plain),
         Outcome::Stat { path, stat, .. } => json!({ "path": path, "stat": stat_value(stat) }),
         Outcome::Created(path) => json!({ "path": path }),
         Outcome::Acl { path, acl, stat, .. } => {
@@ -69,30 +68,4 @@ pub(crate) fn error_value(error: &ShellError) -> Value {
         "message": error.to_string(),
         "hint": error.hint(),
     } })
-}
-
-fn data_value(path: &str, data: Option<&[u8]>, form: DataForm, stat: &Stat) -> Value {
-    let stat = stat_value(stat);
-    match (data, data.map(std::str::from_utf8)) {
-        (None, _) => json!({ "path": path, "data": null, "stat": stat }),
-        (_, Some(Ok(text))) if form == DataForm::Plain => json!({ "path": path, "data": text, "stat": stat }),
-        (Some(data), _) => json!({ "path": path, "dataBase64": BASE64.encode(data), "stat": stat }),
-    }
-}
-
-/// Converts a Stat to JSON, with the protocol's field names.
-fn stat_value(stat: &Stat) -> Value {
-    json!({
-        "czxid": stat.czxid.to_string(),
-        "mzxid": stat.mzxid.to_string(),
-        "ctime": stat.ctime,
-        "mtime": stat.mtime,
-        "version": stat.version,
-        "cversion": stat.cversion,
-        "aversion": stat.aversion,
-        "ephemeralOwner": format!("0x{:x}", stat.ephemeral_owner),
-        "dataLength": stat.data_length,
-        "numChildren": stat.num_children,
-        "pzxid": stat.pzxid.to_string(),
-    })
 }

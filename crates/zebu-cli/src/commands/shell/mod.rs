@@ -17,9 +17,11 @@ mod events;
 mod export;
 mod follow;
 mod help;
+mod import;
 mod interactive;
 mod json;
 mod outcome;
+mod prune;
 mod quota;
 mod run;
 mod sink;
@@ -44,11 +46,11 @@ use clap::Args;
 use jiff::tz::TimeZone;
 use zebu_client::{Protection, Servers};
 
-use crate::common::exit_codes;
-use crate::common::options::AuthOptions;
 use crate::common::protection::{JavaProperties, ProtectionError, ProtectionOptions};
+use crate::common::servers::ServerOption;
 use crate::common::source::Browse;
-use command::{Command, UsageError};
+use crate::common::{exit_codes, options};
+use command::Command;
 use context::{Announce, Context, Settings};
 use error::ShellError;
 use sink::{ForTerminal, Format, Sink, write_error};
@@ -60,38 +62,35 @@ use words::Word;
 /// with history and completion. If input is piped in, the shell runs each line as a command.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zebu shell                                    a prompt, connected to localhost:2181
-  zebu shell -s zk1:2181,zk2:2181/app           several servers; paths are relative to /app
-  zebu shell ls -R /                            one command
+  zebu shell                                    # a prompt, connected to localhost:2181
+  zebu shell -s zk1:2181,zk2:2181/app           # several servers; paths are relative to /app
+  zebu shell ls -R /                            # one command
   zebu shell create /app 'hello world'
   zebu shell --json get /app | jq .stat.version
-  zebu shell tree /app                          also: find, du, cp, mv
+  zebu shell tree /app                          # also: find, du, cp, mv
+  zebu shell find /locks -mindepth 1 -empty -older 7d -delete
   zebu shell -s old:2181 export /app | zebu shell -s new:2181 import /app
-  zebu shell --from /backup --time '10m ago'    browse the tree of that moment
-  zebu shell addWatch /app                      print changes of /app and below, until interrupted
-  zebu shell < commands.txt                     one command on each line
-  zebu shell --zkcli < commands.txt             the same, with the exit code of the last command
+  zebu shell --from /backup --time '10m ago'    # browse the tree of that moment
+  zebu shell addWatch /app                      # print changes of /app and below, until interrupted
+  zebu shell < commands.txt                     # one command on each line
+  zebu shell --zkcli < commands.txt             # the same, with the exit code of the last command
   zebu shell -s zk1:2281 --trust-store ca.pem --key-store me.pem ls /
-  zebu shell help                               list the commands
-  zebu shell help create                        explain one command
+  zebu shell help                               # list the commands
+  zebu shell help create                        # explain one command
 
 The exit code is 0 if all commands succeeded, 2 if an option is invalid, otherwise 1. After quit it is the exit code of the command
 before. Error messages go to standard error, everything else to standard output.
+
+The options above come before the command: after it, -s and the like belong to the command.
 
 Scripts for zkCli.sh can keep its options: -server HOST:PORT, -timeout MS, -r, -waitforconnection, -client-configuration FILE.
 With --zkcli the shell also prints zkCli's first lines and returns its exit code, which is that of the last command: earlier
 commands may fail, for example because a node already exists.")]
 pub(crate) struct Shell {
-    /// Servers to connect to, and optionally the node to which all paths are relative.
-    #[arg(
-        short,
-        long = "server",
-        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
-        default_value = "localhost:2181"
-    )]
-    servers: String,
-    /// Session timeout to request, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    #[command(flatten)]
+    server: ServerOption,
+    /// Session timeout to request, such as 10s. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "30s", value_parser = options::timeout_ms(options::SESSION_MS_MAX))]
     timeout: u32,
     /// Print each command's result as a JSON document. Errors are printed as JSON on standard error.
     #[arg(long)]
@@ -112,10 +111,8 @@ pub(crate) struct Shell {
     #[arg(value_name = "COMMAND", trailing_var_arg = true, allow_hyphen_values = true)]
     command: Vec<OsString>,
     #[command(flatten)]
-    auth: AuthOptions,
-    #[command(flatten)]
     browse: Browse,
-    // Keep this field last. Otherwise, `--help` lists any options declared after it under the TLS and SASL heading.
+    // Keep this field last. Otherwise, `--help` lists any options declared after it under the heading for TLS.
     #[command(flatten)]
     protection: ProtectionOptions,
 }
@@ -149,7 +146,11 @@ impl Shell {
 
     /// Checks the options, and reads all keys, certificates and passwords.
     fn ready(&self) -> Result<(Settings, Servers), ShellError> {
-        let servers = Servers::parse(&self.servers).map_err(UsageError::from)?;
+        let servers = self.server.or_local(&self.protection).parse().map_err(|failure| {
+            // zkCli has no special exit code for invalid arguments.
+            let code = if self.zkcli { 1 } else { failure.code };
+            ShellError::Options(exit_codes::Failure { code, ..failure })
+        })?;
         let java = self.protection.java_properties()?;
         // Ignore a `jute.maxbuffer` that is not a number, as Java does.
         let java_frame_max = java.get("jute.maxbuffer").and_then(|bytes| bytes.parse().ok());
@@ -160,7 +161,10 @@ impl Shell {
             frame_bytes_max: usize::try_from(frame_bytes_max).unwrap_or(usize::MAX),
             wait_for_connection: self.wait_for_connection,
             protection: self.connect_with(&java)?,
-            digest: self.auth.digest().map_err(ShellError::Options)?,
+            digest: self
+                .protection
+                .digest()
+                .map_err(|error| ShellError::Options(error.into()))?,
             frozen: self.browse.open().map_err(ShellError::Options)?,
         };
         Ok((settings, servers))
@@ -186,6 +190,7 @@ impl Shell {
 
     fn run_in(self, settings: Settings, servers: Servers, format: Format) -> Result<ExitCode, ShellError> {
         if self.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() {
+            crate::common::json::print_notes();
             return interactive::run(settings, servers, format);
         }
         if format == Format::ZkCli {
@@ -236,6 +241,9 @@ fn output() -> Box<dyn Write> {
 
 /// Prints an error to standard error. If printing fails, only the exit code reports the error.
 fn report(error: &ShellError, format: Format) {
+    if format == Format::Json {
+        return crate::common::json::print_error(json::error_value(error)["error"].take());
+    }
     let stderr = io::stderr();
     let _ = if stderr.is_terminal() {
         write_error(error, format, &mut ForTerminal(stderr.lock()))

@@ -1,13 +1,15 @@
 //! Executes shell commands.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
 
 use zebu_client::{Client, ClientError};
 use zebu_proto::ErrorCode;
 
 use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, Surplus, UsageError};
 use super::context::Context;
-use super::error::{On as _, ShellError};
+use super::error::{On as _, ShellError, TransferError};
 use super::events;
 use super::help;
 use super::outcome::Outcome;
@@ -17,6 +19,7 @@ use super::subtree::{self, Visit};
 use super::survey;
 use super::transfer::Job;
 use super::words::{self, Word};
+use crate::common::options::FRAME_BYTES_MAX;
 use crate::common::path::{Chroot, NodePath};
 
 /// The node that contains the ensemble's configuration. Its path is never relative to the chroot.
@@ -192,6 +195,45 @@ impl Nodes<'_> {
                     stat,
                     show_stat,
                 }
+            }
+            Command::GetToFile {
+                path,
+                file,
+                watch,
+                stat: show_stat,
+            } => {
+                let (data, stat) = self
+                    .client
+                    .data(&self.chroot.full(&path), watch)
+                    .reading(path.as_str())?;
+                // Like an export, a value may be a secret.
+                let opened = File::options()
+                    .write(true)
+                    .create(true)
+                    .truncate(true)
+                    .mode(0o600)
+                    .open(&file);
+                let written = opened.and_then(|mut opened| opened.write_all(&data.unwrap_or_default()));
+                written.map_err(|source| TransferError::Export(file, source))?;
+                let path = path.to_string();
+                Outcome::Stat { path, stat, show_stat }
+            }
+            Command::SetFromFile {
+                path,
+                file,
+                version,
+                stat,
+            } => {
+                let data = read_value(&file).map_err(|source| ShellError::File { path: file, source })?;
+                return self.run(
+                    Command::Set {
+                        path,
+                        data,
+                        version,
+                        stat,
+                    },
+                    sink,
+                );
             }
             Command::GetAcl { path, stat: show_stat } => {
                 let (acl, stat) = self.client.acl(&self.chroot.full(&path)).reading(path.as_str())?;
@@ -476,6 +518,15 @@ impl Nodes<'_> {
             stat,
             show_stat: reconfig.stat,
         })
+    }
+}
+
+/// Reads the file of `set -f`, which may have no end.
+fn read_value(file: &str) -> std::io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    match File::open(file)?.take(FRAME_BYTES_MAX as u64).read_to_end(&mut data)? {
+        FRAME_BYTES_MAX => Err(std::io::ErrorKind::FileTooLarge.into()),
+        _ => Ok(data),
     }
 }
 

@@ -8,6 +8,7 @@ use serde_json::Value;
 use super::error::ShellError;
 use super::outcome::Outcome;
 use super::{json, text};
+use crate::common::json::escaped;
 use crate::common::text::visible;
 
 /// Output format.
@@ -95,23 +96,24 @@ impl<'a> Sink<'a> {
                 Ok(())
             }
             Outcome::Node { json, .. } => {
-                self.nodes.push(json.to_string());
+                self.nodes.push(escaped(json));
                 Ok(())
             }
             Outcome::Warning(text) => {
                 self.warnings.push(text.as_str().into());
                 Ok(())
             }
-            _ => {
-                let mut value = json::value(outcome);
-                if !self.warnings.is_empty()
-                    && let Value::Object(fields) = &mut value
-                {
-                    fields.insert("warnings".into(), Value::Array(std::mem::take(&mut self.warnings)));
-                }
-                writeln!(self.out, "{value}")
-            }
+            _ => self.put_document(json::value(outcome)),
         }
+    }
+
+    fn put_document(&mut self, mut value: Value) -> io::Result<()> {
+        if !self.warnings.is_empty()
+            && let Value::Object(fields) = &mut value
+        {
+            fields.insert("warnings".into(), Value::Array(std::mem::take(&mut self.warnings)));
+        }
+        writeln!(self.out, "{}", escaped(value))
     }
 
     /// Finishes a command: writes the collected results and flushes the output.
@@ -120,7 +122,7 @@ impl<'a> Sink<'a> {
     /// If the output cannot be written.
     pub(crate) fn end(&mut self) -> io::Result<()> {
         if let Some(paths) = self.paths.take() {
-            writeln!(self.out, "{}", serde_json::json!({ "paths": paths }))?;
+            self.put_document(serde_json::json!({ "paths": paths }))?;
         }
         if !self.nodes.is_empty() {
             writeln!(
@@ -147,7 +149,7 @@ pub(crate) fn write_error(error: &ShellError, format: Format, out: &mut dyn Writ
             }
             Ok(())
         }
-        Format::Json => writeln!(out, "{}", json::error_value(error)),
+        Format::Json => writeln!(out, "{}", escaped(json::error_value(error))),
     }
 }
 

@@ -1,8 +1,10 @@
 //! `tree`, `find` and `du`.
 
 use std::io::{self, IsTerminal as _};
+use std::time::Duration;
 
 use indicatif::ProgressBar;
+use jiff::Timestamp;
 use serde_json::json;
 use zebu_client::Client;
 use zebu_client::subtree::{Entry, Reads, Walk};
@@ -10,6 +12,7 @@ use zebu_client::subtree::{Entry, Reads, Walk};
 use super::command::trees::{Filter, Survey, View};
 use super::error::ShellError;
 use super::outcome::Outcome;
+use super::prune::Chosen;
 use super::sink::Sink;
 use super::subtree::Denied;
 use crate::common::options::progress;
@@ -40,7 +43,21 @@ pub(super) fn run(client: &Client, chroot: &Chroot, survey: &Survey, sink: &mut 
         });
     match &survey.view {
         View::Tree => tree(entries, sink)?,
-        View::Find(filter) => find(entries, filter, sink)?,
+        View::Find(filter) => {
+            let (now_ms, mut chosen) = (Timestamp::now().as_millisecond(), Chosen::default());
+            for entry in entries {
+                match entry? {
+                    entry if !matches(&entry, filter, now_ms) => {}
+                    entry if filter.deletes => chosen.add(&entry, chroot, filter.is_ephemeral == Some(true)),
+                    entry => sink.put(&Outcome::Path(entry.path))?,
+                }
+            }
+            sink.expect_paths();
+            if filter.deletes {
+                bar.finish_and_clear();
+                chosen.delete(client, chroot, sink)?;
+            }
+        }
         View::Usage { with_units } => {
             let format = if *with_units {
                 size
@@ -82,31 +99,26 @@ fn tree(entries: impl Iterator<Item = Result<Entry, ShellError>>, sink: &mut Sin
     Ok(())
 }
 
-fn find(
-    entries: impl Iterator<Item = Result<Entry, ShellError>>,
-    filter: &Filter,
-    sink: &mut Sink<'_>,
-) -> Result<(), ShellError> {
-    for entry in entries {
-        let entry = entry?;
-        let data = String::from_utf8_lossy(entry.data.as_deref().unwrap_or_default());
-        if filter
+fn matches(entry: &Entry, filter: &Filter, now_ms: i64) -> bool {
+    let data = String::from_utf8_lossy(entry.data.as_deref().unwrap_or_default());
+    // The clock of the leader may be ahead of this one.
+    let age_of = |mtime| Duration::from_millis(now_ms.saturating_sub(mtime).try_into().unwrap_or(0));
+    let age = entry.stat.map(|stat| age_of(stat.mtime));
+    entry.depth >= filter.depth_min
+        && filter
             .name
             .as_ref()
-            .is_none_or(|pattern| pattern.0.is_match(name(&entry)))
-            && filter
-                .data
-                .as_ref()
-                .is_none_or(|pattern| entry.stat.is_some() && pattern.0.is_match(&data))
-            && filter
-                .is_ephemeral
-                .is_none_or(|wanted| is_ephemeral(&entry) == Some(wanted))
-        {
-            sink.put(&Outcome::Path(entry.path))?;
-        }
-    }
-    sink.expect_paths();
-    Ok(())
+            .is_none_or(|pattern| pattern.0.is_match(name(entry)))
+        && filter
+            .data
+            .as_ref()
+            .is_none_or(|pattern| entry.stat.is_some() && pattern.0.is_match(&data))
+        && filter
+            .is_ephemeral
+            .is_none_or(|wanted| is_ephemeral(entry) == Some(wanted))
+        && filter.older.is_none_or(|bound| age.is_some_and(|age| age > bound))
+        && filter.newer.is_none_or(|bound| age.is_some_and(|age| age <= bound))
+        && (!filter.is_childless || entry.stat.is_some_and(|stat| stat.num_children == 0))
 }
 
 /// The totals of a subtree, including its root.

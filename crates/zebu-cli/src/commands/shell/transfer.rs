@@ -1,19 +1,20 @@
 //! `cp`, `mv`, `export` and `import`.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, IsTerminal as _, Read as _, Write};
+use std::io::{self, BufWriter, IsTerminal as _, Write};
+use std::os::fd::AsFd as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use indicatif::ProgressBar;
 use serde_json::json;
 use zebu_client::Client;
-use zebu_client::subtree::{self, Action, Existing, Node, Numbers, Plan, Subtree, SubtreeError, Summary};
+use zebu_client::subtree::{self, Action, Change, Existing, Node, Numbers, Plan, Subtree, SubtreeError, Summary};
 
 use super::command::trees::{Route, Transfer};
 use super::error::{On as _, ShellError, TransferError};
-use super::export;
 use super::outcome::Outcome;
 use super::sink::Sink;
+use super::{export, import};
 use crate::common::options::progress;
 use crate::common::path::{Chroot, NodePath};
 use crate::common::rises::{self, Counters};
@@ -52,7 +53,7 @@ impl Job<'_> {
                 };
                 let (_, ephemeral) = self.export(path, sink.raw(), &bar)?;
                 if ephemeral > 0 {
-                    writeln!(io::stderr(), "ephemeral nodes left out: {ephemeral}")?;
+                    note(format_args!("ephemeral nodes left out: {ephemeral}"));
                 }
                 return Ok(());
             }
@@ -98,15 +99,15 @@ impl Job<'_> {
     /// Reads and checks the whole export before it writes anything.
     fn import(&self, path: Option<&NodePath>, file: Option<&str>) -> Result<Summary, ShellError> {
         let name = file.unwrap_or("standard input");
-        let mut bytes = Vec::new();
-        let read = match file {
-            Some(file) => File::open(file).and_then(|mut file| file.read_to_end(&mut bytes)),
-            None if self.has_input && !io::stdin().is_terminal() => io::stdin().read_to_end(&mut bytes),
+        let input = match file {
+            Some(file) => File::open(file),
+            None if self.has_input && !io::stdin().is_terminal() => {
+                io::stdin().as_fd().try_clone_to_owned().map(File::from)
+            }
             None => return Err(TransferError::NoInput.into()),
         };
-        let nodes = read
-            .map_err(|error| error.to_string())
-            .and_then(|_| export::parse(bytes));
+        let input = input.map_err(|error| error.to_string());
+        let nodes = input.and_then(|input| import::read(input, import::room()));
         let nodes = nodes.map_err(|reason| TransferError::Import(name.into(), reason))?;
         let from = nodes.first().map(|root| root.path.clone()).unwrap_or_default();
         let Some(to) = path.cloned().or_else(|| NodePath::parse(&from).ok()) else {
@@ -144,6 +145,13 @@ impl Job<'_> {
                 Action::Unreadable => return Err(TransferError::Unreadable(shown(change.path)).into()),
                 Action::Create | Action::Update { .. } | Action::Same | Action::Ephemeral => {}
             }
+        }
+        let is_too_deep = |change: &Change<'_>| change.action == Action::Create && zebu_tree::is_too_deep(change.path);
+        if let Some(change) = plan.changes().find(is_too_deep) {
+            return Err(TransferError::TooDeep(shown(change.path)).into());
+        }
+        if let Some((path, bytes)) = plan.oversized(self.client)? {
+            return Err(TransferError::TooLarge(shown(path), bytes).into());
         }
         rises::choose(plan, self.transfer.counters).map_err(TransferError::Counters)?;
         if let Some(warning) = rises::not_kept(plan) {

@@ -51,7 +51,7 @@ impl Word {
 /// The error for an unclosed quote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the quote {0} is not closed")]
-pub(crate) struct Unclosed(char);
+pub(crate) struct Unclosed(pub(crate) char);
 
 /// Splits a line into words.
 ///
@@ -78,6 +78,24 @@ pub(crate) fn lines(text: &str) -> Vec<&str> {
     }
     lines.push(&text[start..]);
     lines
+}
+
+/// Follows the quotes of a script line by line. `open` is the quote that the lines before have left open. Returns the
+/// quote that is open after `line`.
+///
+/// # Errors
+/// If the quote of an earlier line ends within a word. That is the first quote of another value, or an apostrophe.
+pub(crate) fn open_after(open: Option<char>, line: &[u8]) -> Result<Option<char>, Unclosed> {
+    let Some(quote) = open else { return Ok(cut(line).open) };
+    let mut rest = characters(line).peekable();
+    if !take_quoted(&mut rest, quote.to_string().as_bytes(), &mut Vec::new()) {
+        return Ok(open);
+    }
+    match rest.peek() {
+        None => Ok(None),
+        Some((at, next)) if is_blank(next) || matches!(*next, b"\"" | b"'") => Ok(cut(&line[*at..]).open),
+        Some(_) => Err(Unclosed(quote)),
+    }
 }
 
 /// The words of a line that the user is still typing.

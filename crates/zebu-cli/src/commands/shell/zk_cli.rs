@@ -16,6 +16,7 @@ use super::context::{Announce, Context};
 use super::error::ShellError;
 use super::events;
 use super::sink::Format;
+use crate::common::options;
 
 /// zkCli's exit code for an unknown command. Unix shells use the same code.
 const COMMAND_NOT_FOUND: u8 = 127;
@@ -35,7 +36,7 @@ impl Shell {
             match option {
                 "-r" => self.read_only = true,
                 "-waitforconnection" => self.wait_for_connection = true,
-                "-server" => self.servers = value_of(&mut words, "server", "HOST:PORT")?,
+                "-server" => self.server.servers = Some(value_of(&mut words, "server", "HOST:PORT")?),
                 "-timeout" => self.timeout = milliseconds(&value_of(&mut words, "timeout", "MS")?)?,
                 "-client-configuration" => {
                     let path = value_of(&mut words, "client-configuration", "FILE")?;
@@ -56,7 +57,7 @@ impl Shell {
     /// Prints the same greeting as zkCli, because scripts that parse the output skip a fixed number of lines at the
     /// start.
     pub(super) fn greet(&self, out: &mut dyn Write) -> io::Result<()> {
-        writeln!(out, "Connecting to {}", self.servers)?;
+        writeln!(out, "Connecting to {}", self.server.or_local(&self.protection).text)?;
         if self.command.is_empty() {
             writeln!(out, "Welcome to ZooKeeper!\nJLine support is disabled")?;
         }
@@ -76,11 +77,7 @@ fn value_of(words: &mut VecDeque<OsString>, option: &'static str, value: &'stati
 }
 
 fn milliseconds(text: &str) -> Result<u32, UsageError> {
-    let number = text
-        .parse()
-        .ok()
-        .filter(|ms| (1..=i32::MAX.unsigned_abs()).contains(ms));
-    number.ok_or_else(|| UsageError::Number {
+    options::timeout_ms(options::SESSION_MS_MAX)(text).map_err(|_| UsageError::Number {
         name: "timeout",
         text: text.to_owned(),
         least: 1,

@@ -8,12 +8,14 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
+use zebu_client::Server;
 use zebu_client::ensemble::Survey;
-use zebu_client::{Server, Servers};
+use zebu_proto::Secret;
 
 use crate::common::exit_codes::{Failure, fail};
 use crate::common::protection::ProtectionOptions;
-use crate::common::verdict;
+use crate::common::servers::{Named, ServerOption};
+use crate::common::{options, verdict};
 use report::Report;
 
 /// Show an ensemble's leader, and check that every server is running, is up to date and has the same data.
@@ -21,10 +23,10 @@ use report::Report;
 /// Queries the servers you name, then the other members of their ensemble. Works with both zebu and Java servers.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zebu status                                   the ensemble of the server on this machine
-  zebu status zk1:2181,zk2:2182,zk3:2183        all servers, if their ports differ and are not in their list
+  zebu status                                   # the ensemble of the server on this machine
+  zebu status zk1:2181,zk2:2182,zk3:2183        # all servers, if their ports differ and are not in their list
   zebu status --json zk1 | jq .problems
-  zebu status --trust-store ca.pem --key-store me.pem zk1:2281    over TLS; all servers have the same port
+  zebu status --trust-store ca.pem --key-store me.pem zk1:2281    # over TLS; all servers have the same port
 
 A server answers all questions with 4lw.commands.whitelist=srvr,mntr,conf,hash in its zoo.cfg; Java allows only srvr by default.
 
@@ -34,14 +36,16 @@ what is wrong and what to do. It is 2 if the arguments are invalid.
 
 If the list of servers has no client port for a server, the port of the first named server is tried.")]
 pub(crate) struct Status {
-    /// Servers to query.
-    #[arg(value_name = "HOST:PORT[,HOST:PORT...]", default_value = "127.0.0.1:2181")]
-    servers: Vec<String>,
+    /// Servers to query, besides those of --server.
+    #[arg(value_name = "HOST:PORT[,HOST:PORT...]")]
+    addresses: Vec<String>,
+    #[command(flatten)]
+    server: ServerOption,
     /// Print one JSON document instead of the table.
     #[arg(long)]
     json: bool,
-    /// Time limit for each answer, and for servers to catch up with the leader, in milliseconds.
-    #[arg(long, value_name = "MS", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(1..=600_000))]
+    /// Time limit for each answer, and for servers to catch up with the leader. A number alone means milliseconds.
+    #[arg(long, value_name = "TIME", default_value = "3s", value_parser = options::timeout_ms(options::ANSWER_MS_MAX))]
     timeout: u32,
     #[command(flatten)]
     protection: ProtectionOptions,
@@ -51,12 +55,14 @@ impl Status {
     pub(crate) fn run(&self) -> ExitCode {
         let ready = self
             .parse_servers()
-            .and_then(|servers| Ok((servers, self.protection.ask(self.timeout)?)));
-        let (servers, ask) = match ready {
+            .and_then(|servers| Ok((servers, self.protection.ask(self.timeout)?, self.protection.digest()?)));
+        let (servers, ask, login) = match ready {
             Ok(ready) => ready,
             Err(failure) => return fail(failure.code, failure.text),
         };
-        let mut survey = Survey::take(&ask, &servers);
+        let mut survey = Survey::take_by(&ask, &servers, None, |server| {
+            ask.query_with_state(server, login.as_ref().map(Secret::reveal))
+        });
         let target = verdict::settle(&ask, &mut survey.seen);
         let reasons = verdict::reasons_for_not_serving(&ask, &survey.seen);
         let report = Report::new(survey, target).with_problems(reasons);
@@ -71,16 +77,18 @@ impl Status {
     }
 
     fn parse_servers(&self) -> Result<Vec<Server>, Failure> {
+        let typed = self.server.servers.iter().chain(&self.addresses);
+        let mut named = Vec::from_iter(typed.map(|text| Named::typed(text)));
+        if named.is_empty() {
+            named.push(
+                self.server
+                    .named(&self.protection)
+                    .unwrap_or_else(|| Named::typed("127.0.0.1:2181")),
+            );
+        }
         let mut servers = Vec::new();
-        for text in &self.servers {
-            let named = Servers::parse(text)?;
-            if !named.chroot.is_empty() {
-                return Err(Failure::of_arguments(format!(
-                    "{text}: the status of servers does not depend on a path; leave out {}",
-                    named.chroot
-                )));
-            }
-            servers.extend(named.servers);
+        for named in named {
+            servers.extend(named.without_chroot()?);
         }
         Ok(Server::distinct(servers))
     }

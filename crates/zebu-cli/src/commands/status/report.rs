@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use zebu_client::ensemble::{Seen, Survey, client_of};
 use zebu_client::words::{Mode, Refusal, Zxid};
 
+use crate::common::json::escaped;
 use crate::common::size::size;
 use crate::common::text::table;
 use crate::common::verdict::{self, Verdict, trees};
@@ -62,7 +63,9 @@ impl Report {
     pub(crate) fn text(&self) -> String {
         let mut rows = vec![HEADS.map(str::to_owned)];
         rows.extend(self.survey.seen.iter().map(|one| self.row(one)));
-        let mut text = table(&rows);
+        // An outage comes before the table.
+        let (first, problems) = self.verdict.problems.split_at(self.verdict.lacks_quorum.into());
+        let mut text = String::from_iter(first.iter().map(|problem| format!("problem: {problem}\n"))) + &table(&rows);
         if !self.survey.list.members.is_empty() {
             let voters = self.survey.list.participants().count();
             let observers = self.survey.list.observers().count();
@@ -79,7 +82,7 @@ impl Report {
         for warning in &self.verdict.warnings {
             let _ = writeln!(text, "warning: {warning}");
         }
-        for problem in &self.verdict.problems {
+        for problem in problems {
             let _ = writeln!(text, "problem: {problem}");
         }
         if self.is_healthy() {
@@ -151,7 +154,7 @@ impl Report {
             "partial": self.verdict.is_partial,
             "notes": self.verdict.notes,
         });
-        format!("{document:#}\n")
+        escaped(format_args!("{document:#}\n"))
     }
 
     fn server(&self, one: &Seen) -> Value {

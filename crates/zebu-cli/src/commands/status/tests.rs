@@ -143,7 +143,13 @@ fn missing_leader_is_explained_by_the_number_of_voters() {
     );
     check(
         &[idle(1), gone(2), gone(3)],
-        &all("no server leads: only 1 of 3 voters answer, which is not a quorum"),
+        &all("no quorum: only 1 of 3 voters are reachable; missing: server.2 at zk2:2181, server.3 at zk3:2181."),
+    );
+    // Without a leader, Java servers show no list.
+    let verdict = judge(&survey(&QuorumConfig::default(), &[idle(1), gone(2), gone(3)]), None);
+    assert!(
+        verdict.problems[0]
+            .starts_with("no quorum was found: no queried server has a leader; missing: zk2:2181, zk3:2181.")
     );
     let mut seen = three();
     seen[0] = serving(1, Mode::Leader, 200);

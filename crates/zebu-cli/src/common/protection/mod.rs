@@ -1,5 +1,6 @@
-//! TLS and SASL options, shared by all commands that connect to a server.
+//! The options for TLS and logins, shared by all commands that connect to a server.
 
+pub(crate) mod file;
 mod java;
 
 use std::path::{Path, PathBuf};
@@ -15,15 +16,22 @@ use zebu_sasl::{ClientLogin, JaasFile, KerberosSettings, LoginError, Service};
 use zebu_server::config::{ConfigError, Kerberos, SystemProperties};
 use zebu_tls::{Mismatch, Password, Problem, StoreFile, TlsContext, TlsError, TlsSettings, Use};
 
+use self::file::OptionsFile;
 pub(crate) use self::java::JavaProperties;
 
 /// Default section of the JAAS file.
 const SECTION: &str = "Client";
 
-/// Options for TLS and SASL. Passwords are never options, because other users of the machine can read command lines.
+/// Options for TLS and logins. Passwords are never options, because other users of the machine can read command lines.
 #[derive(Args, Debug, Default)]
-#[command(next_help_heading = "TLS and SASL")]
+#[command(next_help_heading = "TLS and logins")]
 pub(crate) struct ProtectionOptions {
+    /// Read the options of this section and --server from this file, one in each line, as in trust-store=ca.pem.
+    #[arg(long, value_name = "FILE", env = file::VARIABLE, hide_env_values = true, value_parser = OptionsFile::read)]
+    options_file: Option<OptionsFile>,
+    /// Read USER:PASSWORD from this file, and log in as `addauth digest` does. Alternatively, set ZEBU_AUTH.
+    #[arg(long, value_name = "FILE")]
+    auth_file: Option<PathBuf>,
     /// Connect with TLS and trust the certificate authorities in this file (PEM, PKCS12 or JKS).
     #[arg(long, value_name = "FILE")]
     trust_store: Option<PathBuf>,
@@ -46,7 +54,7 @@ pub(crate) struct ProtectionOptions {
     #[arg(long, value_name = "NAME", conflicts_with = "jaas")]
     user: Option<String>,
     /// Read the user's password from this file. Alternatively, set ZEBU_PASSWORD.
-    #[arg(long, value_name = "FILE", requires = "user")]
+    #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// Read SASL credentials (password or Kerberos) from this JAAS file. Equivalent to java.security.auth.login.config
     /// in the Java client.
@@ -93,6 +101,12 @@ pub(crate) enum ProtectionError {
     /// The password of a user is missing.
     #[error("the password of {0} is missing: --password-file FILE, or the variable ZEBU_PASSWORD")]
     NoPassword(String),
+    /// A password is given for nobody.
+    #[error("--password-file needs --user")]
+    NoUser,
+    /// The file or the variable with `USER:PASSWORD` cannot be used, for this reason.
+    #[error("{0}")]
+    Digest(String),
     /// A user's password file cannot be read.
     #[error("cannot read the password: {}: {source}", path.display())]
     Password { path: PathBuf, source: std::io::Error },
@@ -116,6 +130,55 @@ impl ProtectionError {
 }
 
 impl ProtectionOptions {
+    /// Returns these options, and where they are silent, those of the options file.
+    fn completed(&self) -> Self {
+        let file = self.options_file.clone().unwrap_or_default();
+        let path = |own: &Option<PathBuf>, name| own.clone().or_else(|| file.file(name));
+        let text = |own: &Option<String>, name| own.clone().or_else(|| file.text(name));
+        // A login on the command line replaces that of the file, whose password belongs to another user.
+        let takes_login = self.user.is_none() && self.jaas.is_none();
+        let takes_password = takes_login || (self.user.is_some() && self.user == file.text("user"));
+        Self {
+            options_file: None,
+            auth_file: path(&self.auth_file, "auth-file"),
+            trust_store: path(&self.trust_store, "trust-store"),
+            trust_store_password_file: path(&self.trust_store_password_file, "trust-store-password-file"),
+            key_store: path(&self.key_store, "key-store"),
+            key_store_password_file: path(&self.key_store_password_file, "key-store-password-file"),
+            no_host_name_check: self.no_host_name_check || file.is_on("no-host-name-check"),
+            tls: self.tls || file.is_on("tls"),
+            user: self.user.clone().or(file.text("user").filter(|_| takes_login)),
+            password_file: (self.password_file.clone()).or(file.file("password-file").filter(|_| takes_password)),
+            jaas: self.jaas.clone().or(file.file("jaas").filter(|_| takes_login)),
+            jaas_section: text(&self.jaas_section, "jaas-section"),
+            server_principal: text(&self.server_principal, "server-principal"),
+            client_configuration: path(&self.client_configuration, "client-configuration"),
+            java_flags: self.java_flags || file.is_on("java-flags"),
+        }
+    }
+
+    /// Returns the connect string in the options file, and the name of that file.
+    pub(crate) fn servers_in_file(&self) -> Option<(String, String)> {
+        let file = self.options_file.as_ref()?;
+        Some((file.text("server")?, file.path.display().to_string()))
+    }
+
+    /// Returns `USER:PASSWORD` for ACLs of the scheme `digest`, if given.
+    pub(crate) fn digest(&self) -> Result<Option<Secret>, ProtectionError> {
+        let (origin, bytes) = match (self.completed().auth_file, std::env::var_os("ZEBU_AUTH")) {
+            (Some(file), _) => (file.display().to_string(), std::fs::read(file)),
+            (None, Some(value)) if !value.is_empty() => ("ZEBU_AUTH".to_owned(), Ok(value.into_encoded_bytes())),
+            (None, _) => return Ok(None),
+        };
+        let bytes = bytes.map_err(|error| ProtectionError::Digest(format!("cannot read {origin}: {error}")))?;
+        match text::decode(&bytes).trim_matches('\n') {
+            line if line.contains(':') && !line.contains('\n') => Ok(Some(line.into())),
+            _ => Err(ProtectionError::Digest(format!(
+                "{origin} must contain one line: USER:PASSWORD"
+            ))),
+        }
+    }
+
     /// Prepares for queries that may need a session. Loads the keys, certificates and passwords, and logs in to
     /// Kerberos if configured. `timeout_ms` is the timeout for each response.
     pub(crate) fn ask(&self, timeout_ms: u32) -> Result<Ask, ProtectionError> {
@@ -137,11 +200,11 @@ impl ProtectionOptions {
     /// # Errors
     /// If the file cannot be read or is invalid.
     pub(crate) fn java_properties(&self) -> Result<JavaProperties, ProtectionError> {
-        let mut java = JavaProperties::default();
-        if self.java_flags {
+        let (options, mut java) = (self.completed(), JavaProperties::default());
+        if options.java_flags {
             java.add_environment();
         }
-        if let Some(path) = &self.client_configuration {
+        if let Some(path) = &options.client_configuration {
             java.add_file(path)?;
         }
         Ok(java)
@@ -153,9 +216,10 @@ impl ProtectionOptions {
     /// # Errors
     /// If a file is missing or invalid, a password is wrong, or the login fails.
     pub(crate) fn protection(&self, java: &JavaProperties) -> Result<Protection, ProtectionError> {
+        let options = self.completed();
         Ok(Protection {
-            tls: self.tls_context(java)?.map(Arc::new),
-            login: self.login(java)?,
+            tls: options.tls_context(java)?.map(Arc::new),
+            login: options.login(java)?,
         })
     }
 
@@ -167,14 +231,15 @@ impl ProtectionOptions {
     pub(crate) fn without_login(&self) -> Result<Protection, ProtectionError> {
         let java = self.java_properties()?;
         Ok(Protection {
-            tls: self.tls_context(&java)?.map(Arc::new),
+            tls: self.completed().tls_context(&java)?.map(Arc::new),
             login: None,
         })
     }
 
     /// Returns whether the options specify a user to authenticate as, either directly or through a JAAS file.
-    pub(crate) const fn names_a_user(&self) -> bool {
-        self.user.is_some() || self.jaas.is_some()
+    pub(crate) fn names_a_user(&self) -> bool {
+        let options = self.completed();
+        options.user.is_some() || options.jaas.is_some()
     }
 
     fn tls_context(&self, java: &JavaProperties) -> Result<Option<TlsContext>, ProtectionError> {
@@ -237,6 +302,9 @@ impl ProtectionOptions {
         if let Some(user) = &self.user {
             let password = self.password_of(user)?;
             return Ok(Some(ClientLogin::with_password(Service::Clients, user, password)));
+        }
+        if self.password_file.is_some() {
+            return Err(ProtectionError::NoUser);
         }
         let property = |name: &str| {
             java.get(name)

@@ -1,5 +1,6 @@
 //! Diagnoses problems in an ensemble, and suggests solutions.
 
+mod quorum;
 mod settle;
 pub(crate) mod trees;
 
@@ -26,6 +27,8 @@ pub(crate) struct Verdict {
     pub(crate) notes: Vec<String>,
     /// Whether some servers in the server list were not queried.
     pub(crate) is_partial: bool,
+    /// Whether the ensemble has no quorum. The first problem then says so.
+    pub(crate) lacks_quorum: bool,
     /// Whether the user chose which servers to check. If so, unqueried servers are reported as a note rather than a
     /// problem.
     has_selection: bool,
@@ -60,6 +63,10 @@ pub(crate) fn judge_selection(survey: &Survey, target: Option<Zxid>) -> Verdict 
 
 fn judge_into(mut verdict: Verdict, survey: &Survey, target: Option<Zxid>) -> Verdict {
     let Survey { list, seen } = survey;
+    if let Some(loss) = quorum::loss(survey) {
+        verdict.lacks_quorum = true;
+        verdict.problem(loss);
+    }
     let is_ensemble = leaders(seen).next().is_some() || seen.iter().any(follows);
     if list.members.is_empty() && verdict.has_selection && is_ensemble {
         verdict.selection_without_list(seen, target);
@@ -103,7 +110,7 @@ impl Verdict {
     fn without_list(&mut self, seen: &[Seen]) {
         for one in seen {
             match &one.served {
-                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Err(refusal) => self.problem(format!("{} {}", one.server, self.advice(refusal))),
                 Ok(served) if served.mode == Mode::Standalone => {}
                 Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{} {READS_ONLY}", one.server)),
                 Ok(_) => self.problem(format!(
@@ -129,7 +136,7 @@ impl Verdict {
         self.unasked(text.to_owned(), true);
         for one in seen {
             match one.served.as_ref().map(|served| served.mode) {
-                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Err(refusal) => self.problem(format!("{} {}", one.server, self.advice(refusal))),
                 Ok(Mode::ReadOnly) => self.problem(format!("{} {READS_ONLY}", one.server)),
                 Ok(Mode::Standalone) => self.standalone(one),
                 Ok(Mode::Leader | Mode::Follower | Mode::Observer) => {}
@@ -158,7 +165,7 @@ impl Verdict {
                 names.join(" and ")
             ));
         }
-        if !names.is_empty() {
+        if !names.is_empty() || self.lacks_quorum {
             return;
         }
         let sids: BTreeSet<Sid> = seen.iter().filter_map(|one| one.sid).collect();
@@ -167,27 +174,26 @@ impl Verdict {
             match seen.iter().find(|one| follows(one)) {
                 Some(one) => self.note(format!("{} follows a leader that was not queried", one.server)),
                 None => self.problem(
-                    "no queried server leads, and not all servers of the ensemble were queried: name all of them"
+                    "no queried server leads or has a quorum, and not all servers of the ensemble were queried: name all of them"
                         .to_owned(),
                 ),
             }
             return;
         }
-        let voters = list.participants().count();
-        let answering = seen.iter().filter(|one| !matches!(one.served, Err(Refusal::Silent(_))));
-        let there = answering.filter_map(|one| one.sid);
-        let there: BTreeSet<Sid> = there.filter(|sid| list.is_participant(*sid)).collect();
-        let count = there.len();
-        let may_be_more = nameless
-            .iter()
-            .any(|one| !matches!(one.served, Err(Refusal::Silent(_))));
-        self.problem(if may_be_more || list.contains_quorum(&there) {
-            "no server leads, although enough voters answer: ask again in some seconds; if this persists, check their logs \
-             and the connections between their quorum and election ports"
-                .to_owned()
-        } else {
-            format!("no server leads: only {count} of {voters} voters answer, which is not a quorum; start the others")
-        });
+        self.problem(
+            "no server leads, although enough voters answer for a quorum: ask again in some seconds; if this persists, check \
+             their logs and the connections between their quorum and election ports"
+                .to_owned(),
+        );
+    }
+
+    /// Says what is wrong with a server. Without a quorum, waiting does not help and no member can be removed.
+    fn advice(&self, refusal: &Refusal) -> String {
+        match refusal {
+            Refusal::Silent(why) if self.lacks_quorum => format!("does not answer ({})", clean(why)),
+            Refusal::NotServing if self.lacks_quorum => "does not serve clients until there is a quorum".to_owned(),
+            _ => advice(refusal),
+        }
     }
 
     /// Checks that all members are serving clients. Also reports queried servers that are not members.
@@ -218,7 +224,8 @@ impl Verdict {
         }
         for (sid, member) in &list.members {
             let Some(one) = at(*sid) else {
-                if !nameless.is_empty() {
+                if !nameless.is_empty() || self.lacks_quorum {
+                    self.is_partial |= nameless.is_empty();
                     continue;
                 }
                 let host = member.addresses.first().map_or("", |address| &address.host);
@@ -242,7 +249,7 @@ impl Verdict {
                 )),
                 Ok(served) if served.mode == Mode::ReadOnly => self.problem(format!("{}, server.{sid}, {READS_ONLY}", one.server)),
                 Ok(_) => {}
-                Err(refusal) => self.problem(format!("{}, server.{sid}, {}", one.server, advice(refusal))),
+                Err(refusal) => self.problem(format!("{}, server.{sid}, {}", one.server, self.advice(refusal))),
             }
         }
         for one in seen.iter().filter(|one| one.sid.is_none()) {
@@ -254,7 +261,7 @@ impl Verdict {
                     "{} is not in the list of servers: it was removed, is about to join, or belongs to another ensemble",
                     one.server
                 )),
-                Err(refusal) => self.problem(format!("{} {}", one.server, advice(refusal))),
+                Err(refusal) => self.problem(format!("{} {}", one.server, self.advice(refusal))),
             }
         }
     }

@@ -23,8 +23,8 @@ use crate::common::text::table;
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu member list -s zk1:2181
-  zebu member add 'server.4=zk4:2888:3888;2181' --auth-file super.txt    the file has super:PASSWORD
-  zebu member remove 2                                                   with the login in ZEBU_AUTH", &CODES))]
+  zebu member add 'server.4=zk4:2888:3888;2181' --auth-file super.txt    # the file has super:PASSWORD
+  zebu member remove 2                                                   # with the login in ZEBU_AUTH", &CODES))]
 #[command(mut_args(|arg| arg.global(true)))]
 pub(crate) struct Members {
     #[command(subcommand)]
@@ -44,7 +44,7 @@ enum Action {
     #[command(after_help = "Examples:
   zebu member add 'server.4=zk4:2888:3888;2181'
   zebu member add --observer 5 'zk5:2888:3888;2181'
-  zebu member add --wait --timeout 600000 '4=zk4:2888:3888;2181' '5=zk5:2888:3888;2181'")]
+  zebu member add --wait --timeout 10m '4=zk4:2888:3888;2181' '5=zk5:2888:3888;2181'")]
     Add {
         /// The server's line, as in zoo.cfg: server.ID=HOST:QUORUM_PORT:ELECTION_PORT;CLIENT_PORT
         #[arg(value_name = "LINE", required = true)]

@@ -11,11 +11,14 @@ use zebu_proto::{Acl, CreateMode, Owner};
 
 use super::spec::{Spec, Verb};
 use super::words::Word;
-use crate::common::acl;
 use crate::common::path::NodePath;
+use crate::common::{acl, options};
 use trees::{Route, Survey, Transfer, View};
 pub(crate) use usage::UsageError;
-use usage::is_old_version;
+use usage::{SERVER_FIRST, is_address, is_old_version};
+
+/// What scripts write after the path to ask for a watch. Before ZooKeeper 3.5, any word did, even `false`.
+const WATCH_WORDS: [&str; 9] = ["watch", "w", "true", "false", "1", "0", "yes", "y", "on"];
 
 /// A fully parsed command, validated as far as possible without a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +57,13 @@ pub(crate) enum Command {
     Get {
         path: NodePath,
         form: DataForm,
+        watch: bool,
+        stat: bool,
+    },
+    /// `get -f`.
+    GetToFile {
+        path: NodePath,
+        file: String,
         watch: bool,
         stat: bool,
     },
@@ -96,6 +106,13 @@ pub(crate) enum Command {
     Set {
         path: NodePath,
         data: Vec<u8>,
+        version: i32,
+        stat: bool,
+    },
+    /// `set -f`.
+    SetFromFile {
+        path: NodePath,
+        file: String,
         version: i32,
         stat: bool,
     },
@@ -235,7 +252,16 @@ impl Command {
             return Ok(Some(Parsed { command, remark: None }));
         }
         let mut given = Given::sort(spec, rest)?;
-        let remark = given.take_surplus(surplus)?;
+        let mut remark = given.take_surplus(surplus)?;
+        if let Some([_, word]) = rest
+            .windows(2)
+            .find(|pair| pair[0].text == "-s" && !pair[1].quoted && is_address(&pair[1].text))
+        {
+            remark = Some(format!(
+                "{} does not take {} for a server; {SERVER_FIRST}",
+                spec.name, word.text
+            ));
+        }
         let command = given.into_command()?;
         Ok(Some(Parsed { command, remark }))
     }
@@ -294,12 +320,14 @@ impl Given {
         let Some(first) = words.first().map(|word| word.text.clone()) else {
             return Ok(None);
         };
+        let is_watch = words.len() == 1 && WATCH_WORDS.contains(&first.to_ascii_lowercase().as_str());
         match self.spec.last_option() {
-            Some("w") if words.len() == 1 || surplus == Surplus::Ignored => {
+            Some("w") if is_watch || surplus == Surplus::Ignored => {
                 self.options.push(("w", String::new()));
-                Ok(None)
+                Ok((!is_watch).then(|| format!("{command} takes {first:?} for -w, as zkCli does")))
             }
-            _ if surplus == Surplus::Refused => Err(UsageError::Surplus { command, word: first }),
+            // An ignored word, such as `!`, would change which nodes are deleted.
+            _ if surplus == Surplus::Refused || self.has("delete") => Err(UsageError::Surplus { command, word: first }),
             _ if words.len() == 1 && is_old_version(self.spec, &first) => Ok(Some(format!(
                 "{command} ignores the version {first}, as zkCli does; write -v {first} to have it checked"
             ))),
@@ -351,6 +379,16 @@ impl Given {
         Ok(NodePath::parse(&self.word())?)
     }
 
+    /// Returns the file of `get -f` or `set -f`.
+    fn value_file(&self) -> Result<String, UsageError> {
+        if self.has("b") || self.has("x") || self.arguments.len() > 1 {
+            return Err(UsageError::Combination(
+                "-f takes the exact bytes of a file, without other data, -b or -x",
+            ));
+        }
+        Ok(self.value("f").unwrap_or_default().to_owned())
+    }
+
     fn into_command(mut self) -> Result<Command, UsageError> {
         let (stat, watch) = (self.has("s"), self.has("w"));
         Ok(match self.spec.verb {
@@ -390,6 +428,12 @@ impl Given {
                     .map(|(_, limit)| *limit)
                     .collect(),
                 path: self.path()?,
+            },
+            Verb::Get if self.has("f") => Command::GetToFile {
+                file: self.value_file()?,
+                path: self.path()?,
+                watch,
+                stat,
             },
             Verb::Get => Command::Get {
                 form: match (self.has("x"), self.has("b")) {
@@ -444,11 +488,18 @@ impl Given {
                 local: self.has("l"),
                 path: self.path()?,
             },
+            Verb::Set if self.has("f") => Command::SetFromFile {
+                file: self.value_file()?,
+                version: self.version()?,
+                path: self.path()?,
+                stat,
+            },
             Verb::Set => Command::Set {
                 version: self.version()?,
                 path: self.path()?,
                 data: {
-                    let data = self.data().unwrap_or_default();
+                    let (command, argument) = (self.spec.name, "data");
+                    let data = self.data().ok_or(UsageError::Missing { command, argument })?;
                     if self.has("b") {
                         BASE64.decode(data).map_err(UsageError::Base64)?
                     } else {
@@ -508,7 +559,10 @@ impl Given {
                 ));
             }
         };
-        let ttl_ms = self.number("t", "ttl", 1, Owner::TTL_MS_MAX)?.unwrap_or(-1);
+        let in_ms = |text: &str| options::milliseconds(text).map_or_else(|| text.to_owned(), |ms| ms.to_string());
+        let ttl_ms = self
+            .value("t")
+            .map_or(Ok(-1), |text| number("ttl", &in_ms(text), 1, Owner::TTL_MS_MAX))?;
         let path = self.word();
         let path = if sequential {
             NodePath::parse_sequential(&path)?

@@ -1,13 +1,15 @@
 //! Parses the commands that list or copy subtrees.
 
+use std::time::Duration;
+
 use regex_lite::Regex;
 use zebu_client::subtree::Existing;
 use zebu_proto::Acl;
 
 use super::{Given, UsageError, choice};
-use crate::common::acl;
 use crate::common::path::NodePath;
 use crate::common::rises::Counters;
+use crate::common::{acl, options};
 
 /// `tree`, `find` or `du`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,6 +34,13 @@ pub(crate) struct Filter {
     pub(crate) name: Option<Pattern>,
     pub(crate) data: Option<Pattern>,
     pub(crate) is_ephemeral: Option<bool>,
+    /// Bounds for the time since the data was last set.
+    pub(crate) older: Option<Duration>,
+    pub(crate) newer: Option<Duration>,
+    pub(crate) is_childless: bool,
+    pub(crate) depth_min: usize,
+    /// Whether the nodes are deleted.
+    pub(crate) deletes: bool,
 }
 
 /// A regular expression that can be compared.
@@ -84,7 +93,23 @@ impl Given {
                 .map(Pattern)
                 .map_err(|error| UsageError::Pattern(text.into(), error.to_string()))
         };
+        let age = |option: &'static str| {
+            let parse = |text| options::duration_with_unit(text).map_err(|_| UsageError::Duration(option, text.into()));
+            self.value(option).map(parse).transpose()
+        };
+        let is_repeated = |(name, _): &(&str, _)| self.options.iter().filter(|(other, _)| other == name).count() > 1;
+        if self.has("delete") && (self.arguments.len() == 0 || self.options.iter().any(is_repeated)) {
+            return Err(UsageError::Combination(
+                "-delete needs a path, and each condition only once",
+            ));
+        }
+        let depth_min = self.number("mindepth", "depth", 0, i32::MAX.into())?;
         Ok(Filter {
+            older: age("older")?,
+            newer: age("newer")?,
+            is_childless: self.has("empty"),
+            depth_min: depth_min.and_then(|depth| depth.try_into().ok()).unwrap_or(0),
+            deletes: self.has("delete"),
             name: self
                 .value("name")
                 .map(|glob| pattern(glob, &regex_of(glob)))

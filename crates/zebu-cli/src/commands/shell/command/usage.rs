@@ -8,6 +8,8 @@ use crate::commands::shell::words::Unclosed;
 use crate::common::acl::AclError;
 use crate::common::path::PathError;
 
+pub(super) const SERVER_FIRST: &str = "to name a server, put -s before the command: zebu shell -s HOST:PORT COMMAND";
+
 /// Why the words are not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
@@ -45,6 +47,9 @@ pub(crate) enum UsageError {
         least: i64,
         most: i64,
     },
+    /// The argument is not a duration.
+    #[error("-{0} needs a duration with a unit, such as 90s, 15m, 12h or 7d, not {1:?}")]
+    Duration(&'static str, String),
     /// The word is not one of the allowed choices.
     #[error("{text:?} is not one of {choices}")]
     Choice { text: String, choices: &'static str },
@@ -87,6 +92,10 @@ impl UsageError {
                 Some(near) => format!("did you mean {near}? help lists the commands"),
                 None => "help lists the commands".into(),
             }),
+            Self::Surplus { word, .. } if is_address(word) => Some(SERVER_FIRST.into()),
+            Self::Option { option, .. } if option.starts_with('-') || option == "server" => {
+                usage().map(|usage| format!("{usage}; the options of zebu shell come before the command"))
+            }
             Self::Surplus { command, word } => {
                 let is_version = is_old_version(Spec::find(command)?, word);
                 let version = if is_version {
@@ -102,6 +111,7 @@ impl UsageError {
             Self::OptionValue { .. }
             | Self::Missing { .. }
             | Self::Number { .. }
+            | Self::Duration(..)
             | Self::Choice { .. }
             | Self::Pattern(..)
             | Self::Base64(_)
@@ -118,6 +128,14 @@ impl UsageError {
 /// /a 3`.
 pub(super) fn is_old_version(spec: &Spec, word: &str) -> bool {
     spec.last_option() == Some("v") && word.parse::<i32>().is_ok()
+}
+
+/// Returns whether a word looks like `HOST:PORT`.
+pub(super) fn is_address(word: &str) -> bool {
+    let servers = word.split('/').next().unwrap_or_default();
+    servers
+        .rsplit_once(':')
+        .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// Returns the command with the most similar name, if it differs by at most two letters.

@@ -397,7 +397,9 @@ fn hints_say_what_to_write() {
         ("rmr /a", Some("did you mean deleteall? help lists the commands")),
         (
             "set /a two words",
-            Some("usage: set [-s] [-v version] [-b] path data; words with blanks in them need quotes: 'a b'"),
+            Some(
+                "usage: set [-s] [-v version] [-b] [-f file] path [data]; words with blanks in them need quotes: 'a b'",
+            ),
         ),
         (
             "delete /a 3",

@@ -1,0 +1,160 @@
+//! `zebu get`, `put`, `ls` and `rm`: single operations for scripts, with exact bytes and plain lines.
+
+mod read;
+mod write;
+
+use std::io::{self, BufWriter, Write};
+use std::process::ExitCode;
+
+use clap::{Args, Subcommand};
+use serde_json::json;
+use zebu_client::subtree::SubtreeError;
+use zebu_client::{Client, ClientError, Loss};
+use zebu_proto::ErrorCode;
+
+use crate::common::exit_codes::{self, Codes, Failure, INVALID_ARGUMENTS};
+use crate::common::json;
+use crate::common::options::SessionOptions;
+use crate::common::path::{Chroot, NodePath};
+use crate::common::servers::ServerOption;
+
+pub(crate) const CODES: &Codes = &[
+    (0, "done"),
+    (
+        1,
+        "no server can be reached, the node is missing, a condition does not hold, or the server refuses",
+    ),
+    INVALID_ARGUMENTS,
+];
+
+/// Commands for single nodes.
+#[derive(Subcommand)]
+pub(crate) enum Command {
+    Get(read::Get),
+    Put(write::Put),
+    Ls(read::Ls),
+    Rm(write::Rm),
+}
+
+impl Command {
+    /// Runs the command.
+    pub(crate) fn run(self) -> ExitCode {
+        let mut out = BufWriter::new(io::stdout().lock());
+        let result = match &self {
+            Self::Get(get) => get.run(&mut out),
+            Self::Put(put) => put.run(&mut out),
+            Self::Ls(ls) => ls.run(&mut out),
+            Self::Rm(rm) => rm.run(&mut out),
+        };
+        let flushed = out.flush().map_err(Fault::Output);
+        match result.and(flushed) {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(fault) => fault.report(),
+        }
+    }
+}
+
+#[derive(Args)]
+struct Options {
+    #[command(flatten)]
+    server: ServerOption,
+    /// Print one JSON document, as zebu shell --json does.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    session: SessionOptions,
+}
+
+impl Options {
+    /// Does the work in a new session, which sees all writes that were acknowledged before.
+    fn in_session<T>(&self, work: impl FnOnce(&Client, &Chroot) -> Result<T, Fault>) -> Result<T, Fault> {
+        let servers = self.server.or_local(&self.session.protection).parse()?;
+        let unreachable = |error: ClientError| {
+            let hint = match error {
+                ClientError::NotConnected(Loss::Closed) => "; see zebu status. A port for TLS needs --trust-store",
+                ClientError::NotConnected(_) => "; -s or the variable ZEBU_SERVER names the server",
+                _ => "",
+            };
+            Failure::of_server(format!("{servers}: {error}{hint}"))
+        };
+        let client = self.session.connector(&servers)?.connect(|_| {}).map_err(unreachable)?;
+        let result = match client.sync("/") {
+            Ok(()) | Err(ClientError::Refused(_)) => work(&client, &Chroot::new(servers.chroot.clone())),
+            Err(error) => Err(unreachable(error).into()),
+        };
+        client.close();
+        result
+    }
+}
+
+/// Why a command has failed.
+enum Fault {
+    /// A request for the node with this path, as the user knows it, has failed. The last field is advice.
+    Node(String, ClientError, String),
+    Other(Failure),
+    Output(io::Error),
+}
+
+impl From<Failure> for Fault {
+    fn from(failure: Failure) -> Self {
+        Self::Other(failure)
+    }
+}
+
+impl From<io::Error> for Fault {
+    fn from(error: io::Error) -> Self {
+        Self::Output(error)
+    }
+}
+
+impl Fault {
+    fn at(path: impl ToString, error: ClientError) -> Self {
+        Self::Node(path.to_string(), error, String::new())
+    }
+
+    fn of_subtree(error: SubtreeError, root: &NodePath, chroot: &Chroot) -> Self {
+        match error {
+            SubtreeError::Read(path, error) | SubtreeError::Write(path, error) => Self::at(chroot.strip(&path), error),
+            SubtreeError::Session(error) => Self::at(root, error),
+            error => Failure::of_server(error.to_string()).into(),
+        }
+    }
+
+    fn advised(mut self, text: &str) -> Self {
+        if let Self::Node(.., advice) = &mut self {
+            *advice = format!("; {text}");
+        }
+        self
+    }
+
+    fn report(self) -> ExitCode {
+        let (path, error, advice) = match self {
+            Self::Node(path, error, advice) => (path, error, advice),
+            Self::Other(failure) => return exit_codes::fail(failure.code, failure.text),
+            Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return ExitCode::SUCCESS,
+            Self::Output(error) => return exit_codes::fail(1, format_args!("cannot write the output: {error}")),
+        };
+        let message = match error.code() {
+            Some(ErrorCode::NoNode) => format!("{path} does not exist{advice}"),
+            Some(ErrorCode::NodeExists) => format!("{path} already exists{advice}"),
+            Some(ErrorCode::NotEmpty) => format!("{path} has children{advice}"),
+            Some(ErrorCode::BadVersion) => format!("{path} has another version, which get --json shows{advice}"),
+            Some(ErrorCode::NoChildrenForEphemerals) => format!("{path} would be below an ephemeral node{advice}"),
+            Some(ErrorCode::NoAuth) => format!("no permission for {path}; --auth-file and --user log in{advice}"),
+            _ => format!("{path}: {error}{advice}"),
+        };
+        if !json::is_requested() {
+            return exit_codes::fail(1, message);
+        }
+        let code = error.code().map(|code| format!("{code:?}"));
+        json::print_error(json!({ "code": code, "path": path, "message": message }));
+        ExitCode::FAILURE
+    }
+}
+
+fn parse_path(text: &str) -> Result<NodePath, String> {
+    NodePath::parse(text).map_err(|error| match error.hint() {
+        Some(hint) => format!("{error}; {hint}"),
+        None => error.to_string(),
+    })
+}

@@ -1,0 +1,210 @@
+//! `zebu put` and `zebu rm`.
+
+use std::ffi::OsString;
+use std::io::{self, IsTerminal as _, Read as _, Write};
+
+use clap::Args;
+use serde_json::json;
+use zebu_client::{Client, ClientError, subtree};
+use zebu_proto::{AclList, CreateMode, ErrorCode, path};
+
+use super::{CODES, Fault, Options, parse_path};
+use crate::common::exit_codes::{self, Failure};
+use crate::common::json;
+use crate::common::options::FRAME_BYTES_MAX;
+use crate::common::path::{NodePath, TOO_DEEP};
+use crate::common::size::size;
+
+/// How often `put` tries again while other clients create and delete the node or its parents.
+const ATTEMPTS_MAX: usize = 10;
+const UNKNOWN_OUTCOME: &str = "the change may or may not have been made";
+
+/// Set the value of a node, byte for byte.
+///
+/// A missing node and its missing parents are created, with an ACL that permits everything to everybody.
+#[derive(Args)]
+#[command(after_help = exit_codes::help("Examples:
+  zebu put /app/greeting 'hello world'
+  zebu put /app/config <app.conf
+  zebu put --new /app/owner ann          # only if the node is missing
+  zebu put --version 0 /app/owner bob    # only if nobody has changed it since", CODES))]
+pub(crate) struct Put {
+    /// The node.
+    #[arg(value_parser = parse_path)]
+    path: NodePath,
+    /// The value. Without it, or with -, standard input is read.
+    #[arg(allow_negative_numbers = true)]
+    value: Option<OsString>,
+    /// Only if the node exists with this data version, which get --json shows.
+    #[arg(short, long, value_name = "N", alias = "if-version", value_parser = parse_version, allow_negative_numbers = true)]
+    version: Option<i32>,
+    /// Only if the node does not exist.
+    #[arg(long, conflicts_with = "version")]
+    new: bool,
+    #[command(flatten)]
+    options: Options,
+}
+
+impl Put {
+    pub(super) fn run(&self, out: &mut dyn Write) -> Result<(), Fault> {
+        let value = self.value()?;
+        let version = self.options.in_session(|client, chroot| {
+            let full = chroot.full(&self.path);
+            if zebu_tree::is_too_deep(&full) && !matches!(client.exists(&full, false), Ok(Some(_))) {
+                return Err(Failure::of_server(format!("the node {TOO_DEEP}")).into());
+            }
+            self.write(client, &full, &value).map_err(|error| {
+                let limit = format!(
+                    "the server's jute.maxbuffer may be too small for {}",
+                    size(value.len() as u64)
+                );
+                let advice = match &error {
+                    ClientError::Refused(ErrorCode::BadArguments) => limit,
+                    ClientError::ConnectionLost(_) => format!("{UNKNOWN_OUTCOME}, or {limit}"),
+                    ClientError::Timeout(_) => UNKNOWN_OUTCOME.to_owned(),
+                    _ => return Fault::at(&self.path, error),
+                };
+                Fault::at(&self.path, error).advised(&advice)
+            })
+        })?;
+        if self.options.json {
+            let result =
+                json!({ "path": self.path.as_str(), "created": version.is_none(), "version": version.unwrap_or(0) });
+            writeln!(out, "{}", json::escaped(result))?;
+        }
+        Ok(())
+    }
+
+    fn value(&self) -> Result<Vec<u8>, Failure> {
+        if let Some(value) = self.value.as_ref().filter(|value| *value != "-") {
+            return Ok(value.as_encoded_bytes().to_vec());
+        }
+        if io::stdin().is_terminal() && !self.options.json {
+            json::note("Type the value, and end it with control-D.".to_owned());
+        }
+        let (mut value, limit) = (Vec::new(), FRAME_BYTES_MAX as u64);
+        match io::stdin().take(limit).read_to_end(&mut value) {
+            Ok(FRAME_BYTES_MAX) => Err(format!("the value is too large: it has {} or more", size(limit))),
+            Ok(_) => Ok(value),
+            Err(error) => Err(format!("cannot read standard input: {error}")),
+        }
+        .map_err(Failure::of_server)
+    }
+
+    /// Returns the new version, or `None` if the node was created.
+    fn write(&self, client: &Client, full: &str, value: &[u8]) -> Result<Option<i32>, ClientError> {
+        let mut conflict = ErrorCode::NoNode;
+        for _ in 0..ATTEMPTS_MAX {
+            if !self.new {
+                match client.set_data(full, Some(value), self.version.unwrap_or(-1)) {
+                    Err(ClientError::Refused(ErrorCode::NoNode)) if self.version.is_none() => {}
+                    result => return result.map(|stat| Some(stat.version)),
+                }
+            }
+            // The node comes first, so that a value which the server refuses leaves no parents behind.
+            match create(client, full, value) {
+                Err(ClientError::Refused(ErrorCode::NoNode)) => create_parents(client, full)?,
+                Err(ClientError::Refused(code @ ErrorCode::NodeExists)) if !self.new => conflict = code,
+                result => return result.map(|()| None),
+            }
+        }
+        Err(ClientError::Refused(conflict))
+    }
+}
+
+fn create(client: &Client, path: &str, value: &[u8]) -> Result<(), ClientError> {
+    let created = client.create(path, Some(value), AclList::OPEN.to_vec(), CreateMode::Persistent, -1);
+    created.map(drop)
+}
+
+/// Looks for the missing parents from below, because the ACLs further up may forbid even the attempt to create a node.
+fn create_parents(client: &Client, path: &str) -> Result<(), ClientError> {
+    let (mut missing, mut parent) = (Vec::new(), path::event_parent(path));
+    while parent != "/" && matches!(client.exists(parent, false), Ok(None)) {
+        missing.push(parent);
+        parent = path::event_parent(parent);
+    }
+    missing
+        .iter()
+        .rev()
+        .try_for_each(|parent| match create(client, parent, b"") {
+            Err(ClientError::Refused(ErrorCode::NodeExists | ErrorCode::NoNode)) => Ok(()),
+            result => result,
+        })
+}
+
+/// Delete a node.
+#[derive(Args)]
+#[command(after_help = exit_codes::help("Examples:
+  zebu rm /app/greeting
+  zebu rm --version 1 /app/owner    # only with this data version
+  zebu rm -rf /app                  # with all nodes below, if it exists", CODES))]
+pub(crate) struct Rm {
+    /// The node.
+    #[arg(value_parser = parse_path)]
+    path: NodePath,
+    /// Also delete all nodes below, including ephemeral ones.
+    #[arg(short, long, short_alias = 'R')]
+    recursive: bool,
+    /// Succeed if the node does not exist.
+    #[arg(short, long)]
+    force: bool,
+    /// Only if the node has this data version, which get --json shows.
+    #[arg(short, long, value_name = "N", alias = "if-version", value_parser = parse_version, allow_negative_numbers = true)]
+    version: Option<i32>,
+    #[command(flatten)]
+    options: Options,
+}
+
+impl Rm {
+    pub(super) fn run(&self, out: &mut dyn Write) -> Result<(), Fault> {
+        let mut deleted = 0;
+        let result = self.options.in_session(|client, chroot| {
+            let full = chroot.full(&self.path);
+            // Below a chroot, `/` is an ordinary node. But an empty variable in `rm -r "/$APP"` must not delete everything.
+            if self.path.as_str() == "/" || ["/zookeeper", zebu_tree::CONFIG, "/zookeeper/quota"].contains(&&*full) {
+                return Err(
+                    Failure::of_server(format!("{} cannot be deleted; name a node below it", self.path)).into(),
+                );
+            }
+            let version = self.version.unwrap_or(-1);
+            if self.recursive {
+                let removed = subtree::remove(client, &full, version, &mut deleted);
+                return removed.map_err(|error| Fault::of_subtree(error, &self.path, chroot));
+            }
+            client
+                .delete(&full, version)
+                .map_err(|error| Fault::at(&self.path, error))?;
+            deleted = 1;
+            Ok(())
+        });
+        if let Err(fault) = result {
+            let Fault::Node(_, error, _) = &fault else {
+                return Err(fault);
+            };
+            match error {
+                _ if deleted > 0 => return Err(fault.advised(&format!("{deleted} nodes were deleted before"))),
+                ClientError::Refused(ErrorCode::NoNode) if self.force => {}
+                ClientError::Refused(ErrorCode::NotEmpty) if !self.recursive => {
+                    return Err(fault.advised("-r deletes them too"));
+                }
+                ClientError::ConnectionLost(_) | ClientError::Timeout(_) => return Err(fault.advised(UNKNOWN_OUTCOME)),
+                _ => return Err(fault),
+            }
+        }
+        if self.options.json {
+            writeln!(
+                out,
+                "{}",
+                json::escaped(json!({ "path": self.path.as_str(), "deleted": deleted }))
+            )?;
+        }
+        Ok(())
+    }
+}
+
+/// To a server, -1 means any version. A condition that always holds would hide a mistake in a script.
+fn parse_version(text: &str) -> Result<i32, &'static str> {
+    let version = text.parse().ok().filter(|version| *version != -1);
+    version.ok_or("expected the data version of the node, as get --json shows it")
+}

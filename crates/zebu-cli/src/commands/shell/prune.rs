@@ -1,0 +1,83 @@
+//! `find -delete`.
+
+use zebu_client::subtree::{self, Entry, Fate};
+use zebu_client::{Client, ClientError};
+
+use super::error::{ShellError, Target};
+use super::outcome::Outcome;
+use super::sink::Sink;
+use crate::common::options::progress;
+use crate::common::path::Chroot;
+
+/// The nodes that were spared for one reason.
+#[derive(Default)]
+struct Spared {
+    first: Option<String>,
+    count: usize,
+}
+
+impl Spared {
+    fn add(&mut self, path: &str) {
+        self.first.get_or_insert_with(|| path.to_owned());
+        self.count += 1;
+    }
+
+    fn describe(self, why: &str) -> Option<String> {
+        let more = (self.count > 1).then(|| format!(" and {} more", self.count - 1));
+        Some(format!("spared {}{}: {why}", self.first?, more.unwrap_or_default()))
+    }
+}
+
+/// The nodes that `find` has chosen.
+#[derive(Default)]
+pub(super) struct Chosen {
+    nodes: Vec<(String, zebu_proto::Stat)>,
+    ephemeral: Spared,
+    reserved: Spared,
+}
+
+impl Chosen {
+    /// Adds a node, whose path is relative to the chroot. An unreadable node is left out.
+    pub(super) fn add(&mut self, entry: &Entry, chroot: &Chroot, takes_ephemerals: bool) {
+        let Some(stat) = entry.stat else { return };
+        let full = format!("{}{}", chroot.as_str(), entry.path);
+        if entry.path == "/" || subtree::is_reserved(&full) {
+            self.reserved.add(&entry.path);
+        } else if stat.ephemeral_owner != 0 && !takes_ephemerals {
+            self.ephemeral.add(&entry.path);
+        } else {
+            self.nodes.push((full, stat));
+        }
+    }
+
+    /// Deletes the nodes, and lists them afterwards: a reader that closes the output must not stop the work half-way.
+    pub(super) fn delete(self, client: &Client, chroot: &Chroot, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+        let bar = progress("deleting", Some(self.nodes.len() as u64));
+        let (mut deleted, mut refused) = (Vec::new(), None);
+        let (mut changed, mut parents) = (Spared::default(), Spared::default());
+        let result = subtree::prune(client, self.nodes, &mut |full, fate| {
+            bar.inc(1);
+            let path = chroot.strip(full);
+            match fate {
+                Fate::Deleted => deleted.push(path.to_owned()),
+                Fate::Changed => changed.add(path),
+                Fate::HasChildren => parents.add(path),
+                Fate::Refused(code) => {
+                    refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
+                }
+            }
+        });
+        drop(bar);
+        let listed = deleted.into_iter().try_for_each(|path| sink.put(&Outcome::Path(path)));
+        let remarks = [
+            self.ephemeral
+                .describe("ephemeral; only -type ephemeral deletes such nodes"),
+            self.reserved.describe("the root and /zookeeper are never deleted"),
+            changed.describe("changed meanwhile"),
+            parents.describe("children are left"),
+        ];
+        let remarked = remarks.into_iter().flatten().try_for_each(|remark| sink.remark(remark));
+        result?;
+        refused.map_or(Ok(listed.and(remarked)?), Err)
+    }
+}

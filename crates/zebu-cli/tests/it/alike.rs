@@ -1,0 +1,140 @@
+//! Tests what all commands have in common: the server, the file of options, and JSON.
+
+use serde_json::Value;
+use zebu_testkit::ports;
+
+use crate::serving::{Serving, serve};
+use crate::terminal::{Terminal, pages};
+
+/// Returns a command line with the arguments that the command needs.
+fn line(name: &str) -> String {
+    let arguments = match name {
+        "get" | "rm" | "who" => "/no",
+        "put" => "/a b",
+        "shell" => "get /no",
+        "lock" | "watch" => "/a -- true",
+        "word" => "srvr",
+        "member add" => "'4=127.0.0.1:1:2;3'",
+        "member remove" | "member promote" | "member demote" => "4",
+        "restore" => "--from no --path /a",
+        "history" => "--from no /a",
+        "backup save" => "--config no --to no",
+        "backup list" | "backup verify" | "inspect" | "check-config" => "no",
+        _ => "",
+    };
+    format!("zebu {name} OPTIONS {arguments}")
+}
+
+/// Returns the lines of the commands that have this option.
+fn lines_with(option: &str) -> Vec<String> {
+    let has_it = |page: &str| page.lines().any(|line| line.trim_start().starts_with(option));
+    let pages = pages()
+        .into_iter()
+        .filter(|(_, page)| has_it(page) && !page.contains("\nCommands:\n"));
+    pages.map(|(name, _)| line(&name)).collect()
+}
+
+#[test]
+fn every_command_takes_its_server_from_option_file_or_variable_in_this_order() {
+    let terminal = Terminal::new("127.0.0.1:variable");
+    terminal.write("options", "server=127.0.0.1:file");
+    let lines = lines_with("-s, --server");
+    assert!(lines.len() > 20, "{lines:?}");
+    for line in lines {
+        for (variables, options, expected) in [
+            ("", "", "ZEBU_SERVER: \"variable\""),
+            ("", "--options-file options", "options: \"file\""),
+            (
+                "",
+                "--options-file options -s 127.0.0.1:option",
+                "\"option\" is not a port",
+            ),
+            ("ZEBU_OPTIONS_FILE=options", "", "\"variable\""),
+            ("ZEBU_OPTIONS_FILE=options ZEBU_SERVER=", "", "\"file\""),
+        ] {
+            terminal.says(
+                &format!("{variables} {} >&2", line.replace("OPTIONS", options)),
+                2,
+                expected,
+            );
+        }
+    }
+}
+
+#[test]
+fn chroot_in_the_variable_applies_to_nodes_and_disturbs_no_other_command() {
+    let server = Serving::start(serve());
+    let terminal = Terminal::new(server.address() + "/app");
+    terminal.ok("zebu put /a 1 && zebu status && zebu top --once && zebu health && zebu word srvr && zebu doctor");
+    assert_eq!(terminal.ok(&format!("zebu get /app/a -s {}", server.address())), "1");
+    terminal.ok(&format!("zebu health {}", server.address()));
+    terminal.says("zebu health redy", 2, "ready");
+    terminal.says("ZEBU_SERVER=$ZEBU_SERVER/a/ zebu ls", 2, "ZEBU_SERVER");
+    terminal.says(
+        "ZEBU_SERVER=127.0.0.1:1,127.0.0.1:2 zebu drain",
+        2,
+        "(from ZEBU_SERVER): name exactly one",
+    );
+}
+
+#[test]
+fn options_file_holds_a_login() {
+    let server = Serving::start(serve());
+    let terminal = Terminal::new(server.address());
+    terminal.ok("mkdir prod && echo ann:secret >prod/login && echo 'auth-file = login' >prod/options");
+    terminal.ok("zebu shell --options-file prod/options create /private 1 auth::cdrwa");
+    terminal.says("zebu get /private", 1, "no permission for /private");
+    assert_eq!(terminal.ok("ZEBU_OPTIONS_FILE=prod/options zebu get /private"), "1");
+    terminal.says(
+        "zebu get /private --options-file prod/login",
+        2,
+        "line 1: expected one of",
+    );
+}
+
+#[test]
+fn with_json_every_failure_is_one_document() {
+    let terminal = Terminal::new(ports::refusing());
+    let lines = lines_with("--json");
+    assert!(lines.len() > 20, "{lines:?}");
+    std::thread::scope(|scope| {
+        for line in &lines {
+            let terminal = &terminal;
+            scope.spawn(move || {
+                for options in ["--json", "--json --timeout never", "--json -s 127.0.0.1:x"] {
+                    let output = terminal.run(&line.replace("OPTIONS", options));
+                    // A diagnosis that finds problems is a result.
+                    let is_report = output.stderr.is_empty();
+                    let document =
+                        serde_json::from_slice::<Value>(if is_report { &output.stdout } else { &output.stderr });
+                    let is_json = document.is_ok_and(|document| is_report || !document["error"].is_null());
+                    assert!(is_json && !output.status.success(), "{line}, {options}: {output:?}");
+                }
+            });
+        }
+    });
+}
+
+#[test]
+fn json_on_a_terminal_is_valid_and_has_no_control_characters() {
+    let server = Serving::start(serve());
+    let terminal = Terminal::new(server.address());
+    terminal.ok("zebu put /a $'a\\xc2\\x9b31m\\x7f\\e'");
+    let history = format!("history --json --from {} /a", server.data().display());
+    for line in ["get --json /a", "shell --json get /a", &history, "shell --json du /"] {
+        let text = terminal
+            .ok(&format!("TERM=xterm script -qec 'zebu {line}' /dev/null"))
+            .replace("\r\n", " ");
+        assert!(!text.contains(char::is_control), "{line}: {text:?}");
+        let document = serde_json::from_str::<Value>(&text).unwrap().to_string();
+        assert_eq!(
+            document.contains("a\u{9b}31m\u{7f}\\u001b"),
+            line.ends_with("/a"),
+            "{line}: {text}"
+        );
+    }
+    let failure = terminal.run(&format!("zebu shell --json --from {} get /no", server.data().display()));
+    let document: Value = serde_json::from_slice(&failure.stderr).unwrap();
+    assert_eq!(document["error"]["code"], "NoNode");
+    assert!(document["notes"].to_string().contains("Moment: "), "{document}");
+}

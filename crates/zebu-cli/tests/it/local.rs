@@ -1,0 +1,97 @@
+//! Tests `zebu serve --ensemble`, and with it what `status` and `doctor` say without a quorum.
+
+use std::fs;
+use std::net::TcpStream;
+use std::process::Child;
+
+use zebu_testkit::wait::until;
+
+use crate::serving::end_of;
+use crate::terminal::Terminal;
+
+const SERVE: &str =
+    "exec zebu serve -D clientPort=0 -D admin.serverPort=0 -D preAllocSize=64 --ready-file ready --ensemble";
+
+/// The supervising process. Dropping this value kills it, and so the servers.
+struct Local(Child);
+
+impl Drop for Local {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+/// Starts three servers, and names them in `ZEBU_SERVER`. Returns them, and the cells of their rows.
+fn start(terminal: &mut Terminal, more: &str) -> (Local, Vec<Vec<String>>) {
+    terminal.ok("rm -f ready");
+    let local = Local(
+        terminal
+            .command(&format!("{SERVE} 3 {more} >out 2>&1"))
+            .spawn()
+            .unwrap(),
+    );
+    let read = |name| fs::read_to_string(terminal.dir.path().join(name)).unwrap_or_default();
+    until("the ensemble is ready", || read("ready").ends_with('\n'));
+    let out = read("out");
+    let rows = out
+        .lines()
+        .skip(1)
+        .take(3)
+        .map(|row| row.split_whitespace().map(str::to_owned).collect());
+    terminal.server = read("ready").trim().to_owned();
+    (local, rows.collect())
+}
+
+#[test]
+fn local_ensemble_keeps_its_data_and_ends_with_its_supervisor() {
+    let mut terminal = Terminal::new("");
+    let (mut local, rows) = start(&mut terminal, "");
+    let is_gone = |rows: &[Vec<String>]| rows.iter().all(|row| TcpStream::connect(&row[3]).is_err());
+    terminal.ok("zebu put /a 1");
+    terminal.ok(&format!("grep -F 'the console is at {}' {}", rows[0][4], rows[0][5]));
+    let port = rows[0][3].rsplit(':').next().unwrap();
+    terminal.says(&format!("{SERVE} 3 -D clientPort={port}"), 1, "are not all free");
+    terminal.ok(&format!("kill {}", local.0.id()));
+    assert!(end_of(&mut local.0).success() && is_gone(&rows));
+
+    terminal.says(&format!("{SERVE} 5"), 2, "has 3 servers");
+    terminal.says(&format!("{SERVE} 3 -D dataLogDir=logs"), 2, "takes no dataLogDir");
+    let (local, rows) = start(&mut terminal, "");
+    assert_eq!(terminal.ok("zebu get /a"), "1");
+    drop(local);
+    until("the servers have stopped", || is_gone(&rows));
+}
+
+#[test]
+fn lost_quorum_comes_first_with_the_missing_servers() {
+    for (whitelist, shows_list) in [("*", true), ("srvr", false)] {
+        let mut terminal = Terminal::new("");
+        let (_local, rows) = start(&mut terminal, &format!("-D '4lw.commands.whitelist={whitelist}'"));
+        terminal.ok(&format!("kill -9 {} {}", rows[1][2], rows[2][2]));
+        let missing = match shows_list {
+            true => format!("missing: server.2 at {}, server.3 at {}.", rows[1][3], rows[2][3]),
+            false => "missing: server.2, server.3 ".to_owned(),
+        };
+        let survivor = &rows[0][3];
+        for line in [
+            "status",
+            &format!("status {survivor}"),
+            "doctor",
+            &format!("doctor zebu-data/server-1/zoo.cfg -s {survivor}"),
+        ] {
+            let mut text = String::new();
+            until(line, || {
+                let output = terminal.run(&format!("zebu {line}"));
+                text = String::from_utf8(output.stdout).unwrap();
+                let first = text.lines().next().unwrap_or_default();
+                let has_names = first.contains(&missing) || (line.contains("zoo.cfg") && first.contains(&rows[2][3]));
+                first.contains("no quorum: only 1 of 3 voters") && has_names && output.status.code() == Some(1)
+            });
+            assert!(!text.contains("ask again") && !text.contains("remove it"), "{text}");
+        }
+        until("the supervisor reports", || {
+            terminal.ok("cat out").contains("server 3 has ended")
+        });
+    }
+}
