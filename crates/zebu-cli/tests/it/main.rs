@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that fails says where")]
 
 mod activity;
+mod alike;
 mod backup;
 mod bench;
 mod check_config;
@@ -11,8 +12,11 @@ mod culprits;
 mod descriptors;
 mod doctor;
 mod ensemble;
+mod examples;
+mod local;
 mod log;
 mod manual;
+mod nodes;
 mod operators;
 mod past;
 mod repair;
@@ -22,5 +26,6 @@ mod serving;
 mod shell;
 mod signals;
 mod status;
+mod terminal;
 mod tls;
 mod version;
