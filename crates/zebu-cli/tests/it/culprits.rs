@@ -64,7 +64,8 @@ fn log_and_doctor_name_requests_replies_nodes_and_lists() {
     for (path, bytes) in [("/near", 8000), ("/harmless", 7000), ("/secret", 9000)] {
         client.create(path, &vec![0; bytes]);
     }
-    let closed = [Acl::new(31, "digest", "somebody:else")];
+    client.ask(&Op::auth("digest", "alice:secret"));
+    let closed = [Acl::new(31, "auth", "")];
     client.must(&Op::set_acl("/secret", closed)).unwrap();
     let large = Op::set("/refused", [0; 20_000], -1);
     client.ask(&Op::Multi(vec![Op::delete("/harmless", -1), large]));
@@ -91,6 +92,8 @@ fn log_and_doctor_name_requests_replies_nodes_and_lists() {
     assert_line(&doctor, &["warning", "/growing:", "list of children"]);
     assert_line(&doctor, &["warning", "may not see", "90 %"]);
     assert!(!doctor.contains("/secret") && !doctor.contains("/harmless"), "{doctor}");
+    std::fs::write(trial.dir.path().join("login"), "alice:secret").unwrap();
+    assert_line(&trial.zebu("doctor --auth-file login SERVER"), &["/secret:", "90 %"]);
     trial.client.must(&Op::set("/near", "", -1)).unwrap();
     assert!(!trial.zebu("doctor SERVER").contains("/near"));
 }

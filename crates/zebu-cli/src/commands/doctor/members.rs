@@ -93,7 +93,7 @@ impl Members<'_> {
         open_files(&seen, findings);
         clocks(&seen, findings);
         ephemerals(ask, &seen, findings);
-        super::culprits::examine(ask, None, &seen, findings);
+        super::culprits::examine(ask, login, &seen, findings);
     }
 
     /// Reports settings that have changed in the configuration file since the server started.
