@@ -16,10 +16,12 @@ use zebu_proto::jute::Reader;
 use zebu_proto::{ErrorCode, OpCode};
 use zebu_tree::Tree;
 
-use super::{Flow, Handled, LOG_TARGET, Turn};
+use super::{Flow, Handled, Turn};
 use crate::connection::limits::PARTIAL_BYTES_MIN;
 use crate::state::gate;
 use crate::telemetry::oversized::{Excess, Incident};
+
+const LOG_TARGET: &str = "zebu_server::requests";
 
 /// How much of a request is awaited to find its path. This much is read without a reservation of memory.
 const HEAD_BYTES: usize = PARTIAL_BYTES_MIN / 2;
