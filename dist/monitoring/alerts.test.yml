@@ -208,6 +208,24 @@ tests:
               description: Replace the files. The server reads them again without a restart.
   - interval: 1m
     input_series:
+      - { series: 'zebu_near_limit_ratio{job="all", service="orders", instance="a", kind="children", path="/queue"}', values: '_x19 0.8x40' }
+      - { series: 'zebu_near_limit_ratio{job="all", service="orders", instance="b", kind="children", path="/queue"}', values: '_x19 0.8x40' }
+      - { series: 'zebu_near_limit_ratio{job="all", service="users", instance="c", kind="reply"}', values: '_x19 1.5x40' }
+    alert_rule_test:
+      - { alertname: ZebuNearLimit, eval_time: 23m }
+      - alertname: ZebuNearLimit
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: all, service: orders, kind: children, path: /queue }
+            exp_annotations:
+              summary: /queue in orders is at 80% of its limit (children)
+              description: zebu doctor and the servers' logs name the path and the remedy.
+          - exp_labels: { severity: warning, job: all, service: users, kind: reply }
+            exp_annotations:
+              summary: A node or request in users is at 150% of its limit (reply)
+              description: zebu doctor and the servers' logs name the path and the remedy.
+  - interval: 1m
+    input_series:
       - { series: 'zebu_backup_lag_seconds{job="zebu", instance="a"}', values: '2x19 301x40' }
     alert_rule_test:
       - { alertname: ZebuBackupLagging, eval_time: 24m }

@@ -98,6 +98,20 @@ groups:
         annotations:
           summary: "One write in 100 takes more than 500 ms on {{ $labels.instance }}"
           description: The log shows the stages of slow requests, and zebu top the busiest clients.
+      - alert: ZebuNearLimit
+        # All members have the same nodes, so an ensemble gets one alert for each path.
+        expr: >-
+          max by (kind, path,
+          cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (zebu_near_limit_ratio)
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            {{ or $labels.path "A node or request" }} in
+            {{ or $labels.ensemble $labels.service $labels.kubernetes_name $labels.app_kubernetes_io_instance $labels.job }}
+            is at {{ $value | humanizePercentage }} of its limit ({{ $labels.kind }})
+          description: zebu doctor and the servers' logs name the path and the remedy.
       - alert: ZebuSlowDisk
         expr: histogram_quantile(0.99, rate(zebu_log_flush_seconds_bucket[5m])) > 0.25
         for: 10m

@@ -10,8 +10,12 @@ use serde_json::Value;
 use super::prometheus::Prometheus;
 use crate::harness::context::Context;
 
-/// Metrics in the rules that the ensemble of this suite lacks, because it has no TLS and no backup.
-const ABSENT: [&str; 2] = ["certificate_seconds_left", "zebu_backup_lag_seconds"];
+/// Metrics in the rules that the ensemble of this suite lacks, because it has no TLS, no backup and no large nodes.
+const ABSENT: [&str; 3] = [
+    "certificate_seconds_left",
+    "zebu_backup_lag_seconds",
+    "zebu_near_limit_ratio",
+];
 /// What Grafana puts in place of the dashboard's variables.
 const VARIABLES: [(&str, &str); 4] = [
     ("$namespace", ".*"),
