@@ -121,7 +121,7 @@ fn json_on_a_terminal_is_valid_and_has_no_control_characters() {
     let terminal = Terminal::new(server.address());
     terminal.ok("zebu put /a $'a\\xc2\\x9b31m\\x7f\\e'");
     let history = format!("history --json --from {} /a", server.data().display());
-    for line in ["get --json /a", "shell --json get /a", &history, "shell --json du /"] {
+    for line in ["get --json /a", "shell --json get /a", &history, "shell du / --json"] {
         let text = terminal
             .ok(&format!("TERM=xterm script -qec 'zebu {line}' /dev/null"))
             .replace("\r\n", " ");

@@ -119,6 +119,12 @@ pub(crate) struct Shell {
 
 impl Shell {
     pub(crate) fn run(mut self) -> ExitCode {
+        // Other commands take --json at the end, and no command of the shell has such an option.
+        let may_be_option = !self.zkcli && !self.command.iter().any(|word| word == "--");
+        if self.command.pop_if(|word| may_be_option && word == "--json").is_some() {
+            self.json = true;
+            crate::common::json::request();
+        }
         let format = match (self.json, self.zkcli) {
             (true, _) => Format::Json,
             (false, true) => Format::ZkCli,
