@@ -6,8 +6,6 @@
 use std::net::IpAddr;
 use std::time::Instant;
 
-pub use zebu_proto::quorum::BACKUP_SIDS;
-
 use crate::known_faults::KnownFaults;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::callers";

@@ -62,4 +62,4 @@ pub use recover::{Cut, Recovered, RecoverySink, SinkError};
 pub use refill::is_partly_refilled;
 pub use set_aside::{Replaced, list_old_replaced};
 pub use snapshot::{Sections, SnapshotDigest, SnapshotWriter};
-pub use store::{DirSizes, Store, UnsyncedDirs};
+pub use store::{Store, UnsyncedDirs};

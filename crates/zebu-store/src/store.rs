@@ -78,15 +78,6 @@ impl UnsyncedDirs {
     }
 }
 
-/// On-disk data sizes, for the `dirs` four-letter command.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct DirSizes {
-    /// Total size of all files in the snapshot directory.
-    pub data_bytes: u64,
-    /// Total size of all files in the log directory. Equal to `data_bytes` if logs and snapshots share one directory.
-    pub log_bytes: u64,
-}
-
 impl Store {
     /// Opens the directories in `options`. Creates missing directories, and removes temporary files left by interrupted
     /// writes.
@@ -248,21 +239,6 @@ impl Store {
     /// If the directory cannot be read.
     pub fn logs(&self) -> Result<Vec<LogFile>, StoreError> {
         layout::list_logs(&*self.shared.disk, &self.shared.log_dir)
-    }
-
-    /// Returns the total file size of the snapshot directory and of the log directory.
-    ///
-    /// # Errors
-    /// If a directory cannot be read.
-    pub fn dir_sizes(&self) -> Result<DirSizes, StoreError> {
-        let size = |dir: &Path| {
-            let entries = self.shared.entries(dir)?;
-            Ok::<_, StoreError>(entries.iter().map(|entry| entry.len).sum())
-        };
-        Ok(DirSizes {
-            data_bytes: size(&self.shared.snapshot_dir)?,
-            log_bytes: size(&self.shared.log_dir)?,
-        })
     }
 }
 

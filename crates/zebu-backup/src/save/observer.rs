@@ -17,11 +17,11 @@ use tokio::net::TcpSocket;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use zebu_config::Config;
-use zebu_link::callers::BACKUP_SIDS;
 use zebu_link::dial::{self, DialTimeouts};
 use zebu_link::names::Names;
 use zebu_link::protection::{Protection, SetupError};
 use zebu_link::transport::Transport;
+use zebu_proto::quorum::BACKUP_SIDS;
 use zebu_proto::quorum::{
     ConfigVersion, HostPort, LeaderMessage, LearnerInfo, LearnerMessage, MemberAddress, QuorumConfig, QuorumPacket,
     SnapshotPart, SnapshotStream,

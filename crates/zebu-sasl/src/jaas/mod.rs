@@ -211,12 +211,6 @@ impl Section {
 }
 
 impl Entry {
-    /// Returns the login module's class name.
-    #[must_use]
-    pub fn module(&self) -> &str {
-        &self.module
-    }
-
     /// Returns the entry's control flag, which says whether the login may continue if this module fails.
     #[must_use]
     pub const fn flag(&self) -> Flag {

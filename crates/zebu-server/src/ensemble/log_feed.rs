@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use zebu_link::callers::BACKUP_SIDS;
 use zebu_member::LogLimit;
+use zebu_proto::quorum::BACKUP_SIDS;
 use zebu_zab::{LogPart, LogRead, Proposal};
 
 use crate::base::activity::{self, Activity};

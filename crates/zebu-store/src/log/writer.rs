@@ -188,12 +188,6 @@ impl LogWriter {
         Ok(())
     }
 
-    /// Size of the records appended since the last [`LogWriter::roll`].
-    #[must_use]
-    pub const fn bytes_since_roll(&self) -> u64 {
-        self.bytes_since_roll
-    }
-
     /// The current file and the offset after the last record written to it. `None` if no file is open.
     #[must_use]
     pub fn position(&self) -> Option<(&Path, u64)> {

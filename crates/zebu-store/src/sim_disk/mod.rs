@@ -75,12 +75,6 @@ impl SimDisk {
         self.state().planned = Some((operation, fault));
     }
 
-    /// Makes operations that modify the disk fail at random from now on. For example, a value of 100 fails about one
-    /// operation in 100. Pass 0 to turn these failures off.
-    pub fn set_error_rate(&self, one_in: u64) {
-        self.state().error_one_in = one_in;
-    }
-
     /// Limits the total size of all files. A write that exceeds the limit fails as on a full disk.
     pub fn set_capacity(&self, bytes: Option<u64>) {
         self.state().capacity = bytes;

@@ -22,7 +22,6 @@ pub(super) struct State {
     pub(super) life: u64,
     pub(super) tear: Tear,
     pub(super) planned: Option<(u64, Fault)>,
-    pub(super) error_one_in: u64,
     pub(super) capacity: Option<u64>,
     pub(super) operations: u64,
     pub(super) crashed: bool,
@@ -104,7 +103,6 @@ impl State {
             life: 0,
             tear: Tear::default(),
             planned: None,
-            error_one_in: 0,
             capacity: None,
             operations: 0,
             crashed: false,
@@ -377,14 +375,8 @@ impl State {
     fn begin(&mut self) -> Option<Fault> {
         let operation = self.operations;
         self.operations += 1;
-        if let Some((planned, fault)) = self.planned
-            && planned == operation
-        {
-            self.planned = None;
-            return Some(fault);
-        }
-        let unlucky = self.error_one_in > 0 && self.random.below(self.error_one_in) == 0;
-        unlucky.then_some(Fault::Error)
+        let due = self.planned.take_if(|(planned, _)| *planned == operation);
+        due.map(|(_, fault)| fault)
     }
 
     fn end(&mut self, fault: Option<Fault>) -> io::Result<()> {

@@ -301,17 +301,6 @@ fn contents(store: &zebu_store::Store) -> (Zxid, Vec<i64>) {
     (recovered.last_zxid, seen.zxids())
 }
 
-#[test]
-fn directory_sizes_include_all_files() {
-    let bench = Bench::new();
-    bench.put("x", &[0; 1000]);
-    let store = bench.open();
-    let sizes = store.dir_sizes().unwrap();
-    assert_eq!(sizes.data_bytes, sizes.log_bytes);
-    let snapshot = store.snapshots().unwrap()[0].len;
-    assert_eq!(sizes.data_bytes, 1000 + snapshot);
-}
-
 /// Reads the log up to the last flush while the writer is in the middle of a batch.
 #[test]
 fn flushed_transactions_are_readable_while_the_writer_is_in_use() {

@@ -307,11 +307,6 @@ impl Member {
         Ok(self.process.is_some() && self.ended()?.is_none())
     }
 
-    /// Returns whether the member's process is paused.
-    pub fn is_paused(&self) -> bool {
-        self.is_paused
-    }
-
     /// Returns the member's process id, if a process was started.
     pub fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(Process::pid)
