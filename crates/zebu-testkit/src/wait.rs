@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use anyhow::{Result, ensure};
+
 /// Time limit for each wait of a test. Shorter than the usual session timeout of 30 seconds, so that a test which waits
 /// for a connection to be closed does not pass merely because the session expires.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
@@ -16,5 +18,20 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     while !holds() {
         assert!(Instant::now() < deadline, "timed out: {what}");
         std::thread::yield_now();
+    }
+}
+
+/// Polls `look` until it finds something.
+///
+/// # Errors
+/// The first error of `look`, or one that names `what` when `limit` has passed.
+pub fn within<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Result<Option<T>>) -> Result<T> {
+    let deadline = Instant::now() + limit;
+    loop {
+        if let Some(found) = look()? {
+            return Ok(found);
+        }
+        ensure!(Instant::now() < deadline, "waited {limit:?} in vain until {what}");
+        std::thread::sleep(Duration::from_millis(2));
     }
 }

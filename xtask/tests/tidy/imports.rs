@@ -11,7 +11,7 @@ use crate::modules::{self, Tests};
 use crate::{expect_none, tree};
 
 /// Packages and their top-level modules. Each module may import only those after it.
-const LAYERS: [(&str, &str); 3] = [
+const LAYERS: [(&str, &str); 4] = [
     (
         SERVER,
         "server clients ensemble ops node storage state connection telemetry base config",
@@ -19,6 +19,7 @@ const LAYERS: [(&str, &str); 3] = [
     // `Cli` is the parser in `main.rs`, from which the man pages and completions are made.
     (CLI, "commands Cli common allocator"),
     (XTASK, "runner steps suites tasks harness"),
+    ("crates/zebu-config", "load sources table model"),
 ];
 const SERVER: &str = "crates/zebu-server";
 const CLI: &str = "crates/zebu-cli";

@@ -10,6 +10,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 
 use zebu_testkit::ensemble::Ensemble;
 use zebu_testkit::process::four_letter_word;
+use zebu_testkit::wait;
 
 use super::generator::Target;
 use super::procfs::{Memory, settle};
@@ -170,13 +171,11 @@ fn start(bench: &Bench, seconds: u32) -> Result<(Ensemble, usize)> {
 }
 
 fn wait_for_observers(leader: SocketAddr) -> Result<()> {
-    let deadline = Instant::now() + Duration::from_secs(MARGIN_SECONDS.into());
-    let all = f64::from(READING_OBSERVERS + STALLED_OBSERVERS);
-    while metric(&four_letter_word(leader, "mntr")?, "zk_synced_observers")? < all {
-        ensure!(Instant::now() < deadline, "the leader does not accept all observers");
-        thread::sleep(Duration::from_millis(10));
-    }
-    Ok(())
+    let limit = Duration::from_secs(MARGIN_SECONDS.into());
+    wait::within(limit, "the leader accepts all observers", || {
+        let synced = metric(&four_letter_word(leader, "mntr")?, "zk_synced_observers")?;
+        Ok((synced >= f64::from(READING_OBSERVERS + STALLED_OBSERVERS)).then_some(()))
+    })
 }
 
 fn last_zxid(server: SocketAddr) -> Result<i64> {

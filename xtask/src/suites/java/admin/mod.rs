@@ -10,10 +10,9 @@ mod restore;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use serde_json::Value;
 
 use crate::harness::context::{Context, Tally};
@@ -24,6 +23,7 @@ use zebu_testkit::http::Request;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::process;
 use zebu_testkit::server::{Product, Server, ServerConfig};
+use zebu_testkit::wait;
 use zebu_testkit::{ports, superuser};
 
 const JAVA: Product = Product::Java(JavaVersion::Maven39);
@@ -199,7 +199,7 @@ fn probes(context: &Context) -> Result<Tally> {
         let watched = if is_leader { leader } else { (leader + 1) % 3 };
         let admin = ports::loopback(first + u16::try_from(watched)?);
         let is_ready = || ask(admin, "GET /readyz", "", "").map(|answer| answer.contains("status 200"));
-        wait_until(SERVES_WITHIN, is_ready)?;
+        wait::within(SERVES_WITHIN, "it is ready", || Ok(is_ready()?.then_some(())))?;
         let others = (0..3).filter(|index| *index != watched);
         let began = Instant::now();
         for other in others.clone() {
@@ -208,7 +208,7 @@ fn probes(context: &Context) -> Result<Tally> {
                 false => ensemble.member(other).pause()?,
             }
         }
-        wait_until(SERVES_WITHIN, || Ok(!is_ready()?))?;
+        wait::within(SERVES_WITHIN, "it is not ready", || Ok((!is_ready()?).then_some(())))?;
         let took = began.elapsed();
         let is_live = ask(admin, "GET /livez", "", "")?.contains("status 200");
         let role = if is_leader { "leader" } else { "follower" };
@@ -237,16 +237,6 @@ fn probes(context: &Context) -> Result<Tally> {
     ensemble.wait_until_all_serve(SERVES_WITHIN)?;
     ensemble.stop(STOPS_WITHIN)?;
     Ok(tally)
-}
-
-fn wait_until(limit: Duration, mut holds: impl FnMut() -> Result<bool>) -> Result<()> {
-    const POLL: Duration = Duration::from_millis(10);
-    let deadline = Instant::now() + limit;
-    while !holds()? {
-        ensure!(Instant::now() < deadline, "a probe has not changed within {limit:?}");
-        thread::sleep(POLL);
-    }
-    Ok(())
 }
 
 /// Opens a session and creates nodes and watches, so that the admin commands have something to report.

@@ -6,12 +6,13 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
 use zebu_testkit::client::{Acl, Answer, Mode, Op, Session, Ticket, code};
 use zebu_testkit::superuser;
+use zebu_testkit::wait;
 
 /// An ordinary user's id, as it appears in ACLs.
 const BOB: &str = "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=";
@@ -27,8 +28,6 @@ const CROWD_WRITES: u64 = 250;
 /// Time limit for a server to delete empty containers, expired TTL nodes and the ephemeral nodes of expired sessions. A
 /// JVM can be slow on a loaded machine.
 const GONE_WITHIN: Duration = Duration::from_secs(30);
-/// How often to check whether the server has deleted an expired node.
-const POLL: Duration = Duration::from_millis(50);
 
 /// Which ACLs the concurrent clients set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -352,19 +351,11 @@ fn quota(session: &mut Session, root: &str) -> Result<()> {
 }
 
 fn await_gone(session: &mut Session, paths: &[String]) -> Result<()> {
-    let deadline = Instant::now() + GONE_WITHIN;
     for path in paths {
-        loop {
+        wait::within(GONE_WITHIN, &format!("the server deletes {path}"), || {
             let (reply, _) = session.call(&Op::Get(path.clone()))?;
-            if reply.err == code::NO_NODE {
-                break;
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "{path} should have been deleted by the server"
-            );
-            thread::sleep(POLL);
-        }
+            Ok((reply.err == code::NO_NODE).then_some(()))
+        })?;
     }
     Ok(())
 }

@@ -21,13 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 
 use crate::harness::context::{Context, Tally};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::{Product, Server, ServerConfig};
+use zebu_testkit::wait;
 
 use crate::harness::dump::{self, Dump, Loader, copy_folder};
 use crate::harness::log_file;
@@ -372,13 +373,12 @@ fn hop(
 fn kill_in_the_middle(server: &mut Server, acknowledged: &AtomicU64) -> Result<()> {
     /// Kill the server after this many acknowledged writes, which is about half of what the clients send.
     const ENOUGH: u64 = 450;
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while acknowledged.load(Ordering::Acquire) < ENOUGH {
-        if Instant::now() >= deadline {
-            bail!("the crowd does not get on");
-        }
-        thread::sleep(Duration::from_millis(1));
-    }
+    let has_enough = || Ok((acknowledged.load(Ordering::Acquire) >= ENOUGH).then_some(()));
+    wait::within(
+        Duration::from_secs(30),
+        "half of the writes are acknowledged",
+        has_enough,
+    )?;
     server.process().kill()
 }
 

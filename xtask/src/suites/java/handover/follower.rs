@@ -4,15 +4,14 @@
 
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpStream};
-use std::thread;
-use std::time::Instant;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 
 use super::history::epoch_of;
-use super::leader::{PATIENCE, POLL, PROTOCOL};
+use super::leader::{PATIENCE, PROTOCOL};
 use super::voters::Vote;
 use super::wire::{self, Packet};
+use zebu_testkit::wait;
 
 /// The simulated follower's server id.
 const SID: i64 = 1;
@@ -27,15 +26,10 @@ impl Follower {
     /// Connects to the leader, retrying until its port is open. Gives up if the `look` callback reports that the leader
     /// has exited.
     pub(super) fn connect(member: SocketAddr, look: &mut impl FnMut() -> Result<()>) -> Result<Self> {
-        let deadline = Instant::now() + PATIENCE;
-        let stream = loop {
-            if let Ok(stream) = TcpStream::connect(member) {
-                break stream;
-            }
-            look()?;
-            ensure!(Instant::now() < deadline, "it does not lead within {PATIENCE:?}");
-            thread::sleep(POLL);
-        };
+        let stream = wait::within(PATIENCE, "it leads", || match TcpStream::connect(member) {
+            Ok(stream) => Ok(Some(stream)),
+            Err(_) => look().map(|()| None),
+        })?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;
         Ok(Self { stream })

@@ -7,8 +7,7 @@
 
 use std::io::{self, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
@@ -16,12 +15,12 @@ use super::history::{History, epoch_of, zxid};
 use super::voters::{Candidate, Vote, Voters};
 use super::wire::{self, Packet};
 use zebu_testkit::ports;
+use zebu_testkit::wait;
 
 /// Protocol version sent in `LEADERINFO`.
 pub(super) const PROTOCOL: i32 = 0x1_0000;
 /// Timeout for a connection or a reply. A JVM under strace can take 12 seconds to start.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
-pub(super) const POLL: Duration = Duration::from_millis(2);
 
 /// How to synchronize a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,20 +101,11 @@ impl Leader {
         choose: impl FnOnce(u32) -> u32,
         mut look: impl FnMut() -> Result<()>,
     ) -> Result<(Claim, Link)> {
-        let deadline = Instant::now() + PATIENCE;
-        let stream = loop {
-            match self.listener.accept() {
-                Ok((stream, _)) => break stream,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) => return Err(error).context("the leader's port fails"),
-            }
-            look()?;
-            ensure!(
-                Instant::now() < deadline,
-                "it did not connect to its leader within {PATIENCE:?}"
-            );
-            thread::sleep(POLL);
-        };
+        let stream = wait::within(PATIENCE, "it connects to its leader", || match self.listener.accept() {
+            Ok((stream, _)) => Ok(Some(stream)),
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => look().map(|()| None),
+            Err(error) => Err(error).context("the leader's port fails"),
+        })?;
         stream.set_nonblocking(false)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(PATIENCE))?;

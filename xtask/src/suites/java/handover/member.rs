@@ -9,7 +9,7 @@ use std::sync::mpsc::{self, Receiver, TryRecvError};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 
 use super::trace;
 use super::voters::MEMBER;
@@ -18,6 +18,7 @@ use crate::harness::programs;
 use zebu_testkit::java::{self, JavaOptions, JavaVersion};
 use zebu_testkit::process::Process;
 use zebu_testkit::server::Product;
+use zebu_testkit::wait;
 use zebu_testkit::workspace::Workspace;
 use zebu_testkit::zebu;
 
@@ -304,15 +305,9 @@ impl Traced {
         let read = || fs::read_to_string(&self.output).unwrap_or_default();
         // Poll the trace until `strace` has written its final line. `wait` cannot be used, because `strace` is not a
         // child of this process.
-        let deadline = std::time::Instant::now() + STOP_WITHIN;
-        loop {
-            let text = read();
-            if trace::has_ended(&text, &process) {
-                return Ok(text);
-            }
-            ensure!(std::time::Instant::now() < deadline, "strace does not finish");
-            thread::sleep(Duration::from_millis(10));
-        }
+        wait::within(STOP_WITHIN, "strace finishes", || {
+            Ok(Some(read()).filter(|text| trace::has_ended(text, &process)))
+        })
     }
 }
 

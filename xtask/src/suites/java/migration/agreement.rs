@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use super::logs;
 use crate::harness::context::Context;
@@ -22,7 +21,6 @@ use zebu_testkit::tree;
 
 /// Time limit for all members to apply the same transactions. A JVM on a loaded machine lags behind the others.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(100);
 const SESSION_MS: i32 = 10_000;
 const STOP_WITHIN: Duration = Duration::from_secs(20);
 /// Maximum number of problems of each kind to report.
@@ -228,8 +226,7 @@ pub(super) fn on_disk(
 /// # Errors
 /// When the members still differ after a minute.
 pub(super) fn settle(ensemble: &Ensemble) -> Result<()> {
-    let deadline = Instant::now() + SETTLED_WITHIN;
-    loop {
+    ensemble.until("the members converge", SETTLED_WITHIN, || {
         let zxids: Vec<Option<String>> = ensemble
             .members()
             .iter()
@@ -245,12 +242,23 @@ pub(super) fn settle(ensemble: &Ensemble) -> Result<()> {
         let begins_epoch = |zxid: &String| zxid.ends_with("00000000");
         let mut applied = zxids.iter().flatten().filter(|zxid| !begins_epoch(zxid));
         let first = applied.next();
-        if zxids.iter().all(Option::is_some) && applied.all(|zxid| Some(zxid) == first) {
-            return Ok(());
-        }
-        anyhow::ensure!(Instant::now() < deadline, "the members do not converge: {zxids:?}");
-        thread::sleep(POLL);
-    }
+        let are_equal = zxids.iter().all(Option::is_some) && applied.all(|zxid| Some(zxid) == first);
+        ensure!(are_equal, "they are at {zxids:?}");
+        Ok(())
+    })
+}
+
+/// Waits until the `mntr` values `names` of the member at `leader` add up to `expected`.
+pub(super) fn await_learners(ensemble: &Ensemble, leader: usize, names: &[&str], expected: usize) -> Result<()> {
+    ensemble.until(&format!("{names:?} are {expected}"), Duration::from_secs(90), || {
+        let answer = process::four_letter_word(ensemble.members()[leader].client(), "mntr")?;
+        let found = names
+            .iter()
+            .filter_map(|name| counter(&answer, name))
+            .reduce(i64::saturating_add);
+        ensure!(found == i64::try_from(expected).ok(), "they are {found:?}");
+        Ok(())
+    })
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 //! next one is stopped, and the leader is replaced last.
 
 use std::path::Path;
-use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -19,14 +18,12 @@ use zebu_testkit::history::Record;
 use zebu_testkit::java::{JavaOptions, JavaVersion};
 use zebu_testkit::load::client::Habits;
 use zebu_testkit::load::{Load, PROPERTIES, Progress};
-use zebu_testkit::process;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 
 /// Time limit for servers to start serving clients. JVMs start slowly when several of them share two cores.
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const STOP_WITHIN: Duration = Duration::from_secs(20);
-const POLL: Duration = Duration::from_millis(10);
 /// Eight clients. Six keep their sessions and are used for measurements; two repeatedly open and close sessions.
 const CLIENTS: [Habits; STEADY + 2] = [KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, KEEPS, ENDS, ENDS];
 const STEADY: usize = 6;
@@ -147,19 +144,9 @@ impl Way<'_> {
     /// Waits until the next step may begin: all members are serving clients, one is the leader, and its followers are
     /// synchronized. Returns the leader's index.
     fn all_is_well(&mut self) -> Result<usize> {
-        let deadline = Instant::now() + SERVES_WITHIN;
         let leader = self.ensemble.wait_until_all_serve(SERVES_WITHIN)?;
-        loop {
-            let answer = process::four_letter_word(self.ensemble.members()[leader].client(), "mntr")?;
-            if agreement::counter(&answer, "zk_synced_followers") == Some(2) {
-                return Ok(leader);
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "the leader does not say that two followers are synchronized"
-            );
-            thread::sleep(POLL);
-        }
+        agreement::await_learners(&self.ensemble, leader, &["zk_synced_followers"], 2)?;
+        Ok(leader)
     }
 
     /// Waits until all members are serving and the clients have completed some requests. Then stops one member and

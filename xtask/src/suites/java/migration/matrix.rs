@@ -4,10 +4,9 @@
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
 use super::agreement::Digests;
 use super::{agreement, logs, strangers};
@@ -19,7 +18,6 @@ use zebu_testkit::java::{JavaOptions, JavaVersion};
 use zebu_testkit::load::client::Habits;
 use zebu_testkit::load::{Load, PROPERTIES, Progress};
 use zebu_testkit::ports;
-use zebu_testkit::process;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 
@@ -41,7 +39,6 @@ const MOVING: Habits = Habits {
 /// Number of voting members.
 const VOTERS: usize = 3;
 /// How often to query the leader for the number of observers.
-const POLL: Duration = Duration::from_millis(5);
 
 /// An ensemble to test, and what happens to it.
 #[derive(Clone, Debug)]
@@ -191,19 +188,7 @@ impl Case {
     /// Waits until the leader reports the expected number of observers, which is 0 if they connect to followers.
     fn await_observers(&self, ensemble: &Ensemble) -> Result<()> {
         let expected = if self.masters { 0 } else { self.programs.len() - VOTERS };
-        let deadline = Instant::now() + SERVES_WITHIN;
-        loop {
-            let answer = process::four_letter_word(ensemble.members()[VOTERS - 1].client(), "mntr")?;
-            let found = agreement::counter(&answer, "zk_synced_observers");
-            if found == i64::try_from(expected).ok() {
-                return Ok(());
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "{expected} observers should learn from the leader, and it says {found:?}"
-            );
-            thread::sleep(POLL);
-        }
+        agreement::await_learners(ensemble, VOTERS - 1, &["zk_synced_observers"], expected)
     }
 
     /// Returns the ensemble configuration and the members' addresses.

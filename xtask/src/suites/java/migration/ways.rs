@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 
@@ -17,6 +17,7 @@ use zebu_testkit::ensemble::{Ensemble, Member, Place};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
 use zebu_testkit::tree;
+use zebu_testkit::wait;
 
 const SERVES_WITHIN: Duration = Duration::from_secs(90);
 const SESSION_MS: i32 = 20_000;
@@ -173,11 +174,8 @@ impl Course<'_> {
         session.queue(&Op::create("/never", NEVER));
         session.flush()?;
         let folder = self.ensemble.members()[LEARNER].data().join("version-2");
-        let deadline = Instant::now() + SERVES_WITHIN;
-        while !holds(&folder, NEVER.as_bytes())? {
-            ensure!(Instant::now() < deadline, "the write does not come to the log");
-            thread::sleep(POLL);
-        }
+        let is_logged = || Ok(holds(&folder, NEVER.as_bytes())?.then_some(()));
+        wait::within(SERVES_WITHIN, "the write is in the log", is_logged)?;
         for index in [LEARNER, 0, 1] {
             self.ensemble.member(index).kill()?;
         }

@@ -5,20 +5,19 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 
 use super::clean;
 use crate::harness::context::{Context, Tally};
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::ports;
 use zebu_testkit::process;
+use zebu_testkit::wait;
 
 /// Time limit for a server to start serving clients. JVMs have been seen to take 5 seconds on a loaded machine.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
-/// How often to check whether a server is serving clients.
-const POLL: Duration = Duration::from_millis(20);
 /// Folder where Debian's package installs its scripts.
 const DEBIAN_SCRIPTS: &str = "/usr/share/zookeeper/bin";
 
@@ -179,15 +178,10 @@ fn event(state: &str) -> String {
 }
 
 fn wait_until_serving(port: u16) -> Result<()> {
-    let deadline = Instant::now() + SERVES_WITHIN;
-    while !process::four_letter_word(ports::loopback(port), "srvr").is_ok_and(|answer| answer.contains("Mode: ")) {
-        ensure!(
-            Instant::now() < deadline,
-            "the server does not serve after {SERVES_WITHIN:?}"
-        );
-        thread::sleep(POLL);
-    }
-    Ok(())
+    wait::within(SERVES_WITHIN, "the server serves", || {
+        let answer = process::four_letter_word(ports::loopback(port), "srvr").unwrap_or_default();
+        Ok(answer.contains("Mode: ").then_some(()))
+    })
 }
 
 /// Returns the output of `zkServer.sh status` for a configuration whose server is not running.

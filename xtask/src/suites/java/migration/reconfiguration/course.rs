@@ -19,7 +19,6 @@ use zebu_testkit::ensemble::{Ensemble, Member, Role};
 use zebu_testkit::history::Record;
 use zebu_testkit::load::client::Habits;
 use zebu_testkit::load::{Load, Progress};
-use zebu_testkit::process;
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 use zebu_testkit::superuser;
@@ -234,21 +233,8 @@ impl<'a> Course<'a> {
     /// Waits until all members are serving and synchronized with the leader, and clients have completed more requests.
     fn settle(&mut self, progress: &Progress<'_>) -> Result<()> {
         let leader = self.ensemble.wait_until_all_serve(SERVES_WITHIN)?;
-        let expected = i64::try_from(self.ensemble.members().len() - 1)?;
-        let deadline = Instant::now() + SERVES_WITHIN;
-        loop {
-            let answer = process::four_letter_word(self.ensemble.members()[leader].client(), "mntr")?;
-            let counts = ["zk_synced_followers", "zk_synced_observers"].map(|name| agreement::counter(&answer, name));
-            let count: i64 = counts.iter().flatten().sum();
-            if count == expected {
-                break;
-            }
-            ensure!(
-                Instant::now() < deadline,
-                "the leader says that {counts:?} are synchronized, and there are {expected}"
-            );
-            thread::sleep(POLL);
-        }
+        let names = ["zk_synced_followers", "zk_synced_observers"];
+        agreement::await_learners(&self.ensemble, leader, &names, self.ensemble.members().len() - 1)?;
         let found = self.digests.settled(&self.ensemble, leader);
         self.faults.extend(found);
         progress.more(REQUESTS)
