@@ -1,7 +1,7 @@
 //! Faults that can be injected into the simulated servers to check that the simulator finds them.
 //!
 //! Protocol faults are switches in `zebu-member` and `zebu-zab`, behind a cargo feature that only the simulator
-//! enables. All other faults come from the simulated disk and network. The table in `docs/historical-bugs.md` gives
+//! enables. All other faults come from the simulated disk and network. The table in `historical-bugs.md` gives
 //! each fault's source.
 
 use zebu_member::Fault;
