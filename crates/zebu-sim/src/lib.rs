@@ -38,7 +38,7 @@
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
-//! `docs/historical-bugs.md` lists the faults that these checks find.
+//! `historical-bugs.md` lists the faults that these checks find.
 
 mod bug;
 mod checker;
@@ -592,15 +592,18 @@ impl Report {
 pub struct Violation {
     /// Description of the violation.
     pub what: String,
-    /// Time of the violation in virtual milliseconds; `None` for a failed assertion.
+    /// Time of the violation in virtual milliseconds; `None` unless a check of the simulator reports it.
     pub at_ms: Option<u64>,
+    /// Whether the run ended in a panic, such as a failed assertion.
+    pub is_panic: bool,
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.at_ms {
             Some(at_ms) => write!(f, "at {at_ms} ms: {}", self.what),
-            None => write!(f, "a failed assertion: {}", self.what),
+            None if self.is_panic => write!(f, "a failed assertion: {}", self.what),
+            None => f.write_str(&self.what),
         }
     }
 }
@@ -610,8 +613,27 @@ impl fmt::Display for Violation {
 /// # Errors
 /// Returns the first invariant violation. A failed assertion also counts as a violation.
 pub fn run(seed: u64, plan: Plan) -> Result<Report, Violation> {
-    let run = catch_unwind(AssertUnwindSafe(|| world::World::new(seed, plan).run()));
-    run.unwrap_or_else(|panic| {
+    without_panic(|| world::World::new(seed, plan).run())
+}
+
+/// Returns the violation by which one seed of a `simulation`, such as [`run`] or a scenario, finds an injected bug.
+///
+/// The bug counts as found only if a check reports a violation, and the same seed passes without the bug. A panic does
+/// not count: it may come from the switch or from the simulator, and says nothing about the checks.
+pub fn find<T>(
+    bug: Bug,
+    seed: u64,
+    plan: Plan,
+    simulation: impl Fn(u64, Plan) -> Result<T, Violation>,
+) -> Option<Violation> {
+    let with = |bug| without_panic(|| simulation(seed, Plan { bug, ..plan }));
+    let violation = with(Some(bug)).err()?;
+    (!violation.is_panic && with(None).is_ok()).then_some(violation)
+}
+
+/// Turns a panic into a violation.
+fn without_panic<T>(simulation: impl FnOnce() -> Result<T, Violation>) -> Result<T, Violation> {
+    catch_unwind(AssertUnwindSafe(simulation)).unwrap_or_else(|panic| {
         let text = panic
             .downcast_ref::<String>()
             .cloned()
@@ -619,6 +641,7 @@ pub fn run(seed: u64, plan: Plan) -> Result<Report, Violation> {
         Err(Violation {
             what: text.unwrap_or_else(|| "a panic without words".to_owned()),
             at_ms: None,
+            is_panic: true,
         })
     })
 }

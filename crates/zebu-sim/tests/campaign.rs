@@ -5,7 +5,7 @@
 //! progress.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
-use zebu_sim::{Bug, Plan, Report, run};
+use zebu_sim::{Bug, Plan, Report, Violation, find, run};
 
 fn number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
@@ -261,24 +261,16 @@ fn runs_are_deterministic() {
     }
 }
 
-/// Returns whether the simulator detects the fault `bug` in any of the first `seeds` runs of the plan `name`. The
-/// same seed must pass without the fault.
-fn is_found(bug: Bug, name: &str, seeds: u64) -> bool {
-    let faulty = Plan {
-        bug: Some(bug),
-        ..plan(name)
-    };
-    (0..seeds).any(|seed| run(seed, faulty).is_err() && run(seed, plan(name)).is_ok())
-}
-
 /// Checks that the simulator detects each injected fault within the given number of seeds. For a safety margin, these
 /// numbers are several times higher than those measured with `campaign --bugs`.
 fn are_found(bugs: &[(Bug, &str, u64)]) {
-    let missed: Vec<Bug> = bugs
-        .iter()
-        .filter(|(bug, name, seeds)| !is_found(*bug, name, *seeds))
-        .map(|(bug, ..)| *bug)
-        .collect();
+    let mut missed = Vec::new();
+    for (bug, name, seeds) in bugs {
+        match (0..*seeds).find_map(|seed| Some((seed, find(*bug, seed, plan(name), run)?))) {
+            Some((seed, violation)) => println!("{bug:?} is found in {name} by seed {seed}: {violation}"),
+            None => missed.push(bug),
+        }
+    }
     assert!(missed.is_empty(), "not found: {missed:?}");
 }
 
@@ -316,6 +308,9 @@ const SOON: [(Bug, &str, u64); 51] = [
     (Bug::MemoryVouchedFor, "observers-without-log-get-votes", 20),
     (Bug::LogContinuedAfterGap, "observers-without-log-get-votes", 20),
     (Bug::LostListKept, "observers-without-log-get-votes", 90),
+    // Needs a change of the members in the log, and a later one that is saved but lost. 54 of the first 800 seeds have
+    // both, and each change of the protocol chooses them anew: 30 seeds then miss the bug once in 8 times, 120 seeds
+    // once in 4000.
     (Bug::LoggedListReplaced, "changing-fast", 120),
     (Bug::LateWritePassedOn, "observer-masters", 160),
     (Bug::HeldReadAnswered, "held", 200),
@@ -352,6 +347,24 @@ fn injected_bugs_are_found_quickly() {
 #[test]
 fn rarely_triggered_injected_bugs_are_found() {
     are_found(&LATE);
+}
+
+#[test]
+fn only_a_violation_that_needs_the_bug_counts_as_found() {
+    let found = |simulation: fn(bool) -> bool| {
+        let violation = || Violation {
+            what: String::new(),
+            at_ms: Some(0),
+            is_panic: false,
+        };
+        let run = |_, plan: Plan| simulation(plan.bug.is_some()).then_some(()).ok_or_else(violation);
+        find(Bug::WipedVotes, 0, Plan::default(), run).is_some()
+    };
+    assert!(found(|has_bug| !has_bug));
+    assert!(!found(|_| true), "it always passes");
+    assert!(!found(|_| false), "it always fails");
+    assert!(!found(|has_bug| !has_bug || panic!("with the bug")));
+    assert!(!found(|has_bug| !has_bug && panic!("without the bug")));
 }
 
 /// Every injectable fault must be tested, either by random simulations (listed in `SOON` or `LATE`) or by a scripted

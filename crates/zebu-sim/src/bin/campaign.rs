@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 use std::{env, io, panic, thread};
 
-use zebu_sim::{Bug, Plan, Report, Violation, run};
+use zebu_sim::{Bug, Plan, Report, Violation, find, run};
 
 /// Use a fast allocator, because the simulator allocates and frees millions of small blocks.
 #[global_allocator]
@@ -182,9 +182,8 @@ fn find_bug(bug: Bug, options: &Options, plans: &[(&str, Plan)]) -> io::Result<(
 
     let mut text = format!("{bug:?}:");
     for (name, plan) in plans {
-        let bug = Some(bug);
-        let found = (options.from..options.from + options.seeds)
-            .find_map(|seed| Some((seed, run(seed, Plan { bug, ..*plan }).err()?)));
+        let mut seeds = options.from..options.from + options.seeds;
+        let found = seeds.find_map(|seed| Some((seed, find(bug, seed, *plan, run)?)));
         text += &match found {
             Some((seed, violation)) => format!("\n  {name}: {} seeds; {violation}", seed - options.from + 1),
             None => format!("\n  {name}: not within {} seeds", options.seeds),

@@ -434,10 +434,9 @@ impl Host for Machine {
         let frames = (!self.replica.is_serving()).then(|| self.outbox.frames());
         let result = act(&mut self.replica, self.watches.get_mut(), &mut self.outbox);
         let is_silent = frames.is_none_or(|frames| frames == self.outbox.frames());
-        assert!(
-            is_silent || self.replica.is_serving(),
-            "a held client receives output (I16)"
-        );
+        if !is_silent && !self.replica.is_serving() {
+            self.step(Step::Violated("a held client receives output (I16)".to_owned()));
+        }
         result
     }
 
@@ -448,6 +447,15 @@ impl Host for Machine {
             self.step(Step::Proposed(proposals.collect()));
         }
         let first = batch.records().next();
+        if let Some((last, (next, _))) = self.log.as_ref().map(LogWriter::last_zxid).zip(first)
+            && next.0 != last.0 + 1
+            && (next.epoch() <= last.epoch() || next.counter() != 1)
+        {
+            self.step(Step::Violated(format!(
+                "the log gets a gap between {last} and {next} (I11)"
+            )));
+            return Err(Stopped);
+        }
         let rolls = first.is_some_and(|(first, _)| self.rolls.take_due(first));
         let log = self.log.as_mut();
         let appended = log.map_or(Ok(()), |log| {

@@ -69,6 +69,8 @@ pub(crate) enum Step {
     /// The identity is to be written in the background.
     SaveIdentity,
     // Reports to the checker.
+    /// The machine has seen its server violate an invariant.
+    Violated(String),
     Elected,
     Refused(Mismatch),
     /// The running server has found its files damaged.

@@ -476,8 +476,11 @@ impl World {
         if self.plan.is_traced {
             println!("{:>7} violation: {what}", self.now);
         }
-        let at_ms = Some(self.now);
-        Violation { what, at_ms }
+        Violation {
+            what,
+            at_ms: Some(self.now),
+            is_panic: false,
+        }
     }
 
     fn describe(&self) -> String {

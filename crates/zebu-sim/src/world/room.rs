@@ -170,10 +170,9 @@ impl World {
 }
 
 /// Adds context to the start of a violation's description.
-pub(super) fn because(why: &str, violation: Violation) -> Violation {
-    let Violation { what, at_ms } = violation;
-    let what = format!("{why}: {what}");
-    Violation { what, at_ms }
+pub(super) fn because(why: &str, mut violation: Violation) -> Violation {
+    violation.what = format!("{why}: {}", violation.what);
+    violation
 }
 
 /// Injected fault ([`Bug::LowLeaderGivesUp`]): a leader steps down whenever its disk is nearly full.

@@ -64,7 +64,7 @@ fn keeps_its_leader(mut ensemble: Ensemble, fault: impl Fn(&mut Ensemble, usize)
         ensemble.run_for(300)?;
         write(&mut ensemble, leader, 1)?;
     }
-    assert_eq!((ensemble.leader()?, ensemble.report().epochs), (leader, epochs));
+    require_eq!((ensemble.leader()?, ensemble.report().epochs), (leader, epochs));
     ensemble.recover().map(|_| ())
 }
 
@@ -167,7 +167,7 @@ fn pings_of_a_leader_without_a_quorum_renew_no_lease() {
         ensemble.until_connected(holder)?;
         cut_off(&mut ensemble, &[leader, server], 5);
         ensemble.run_for(700)?;
-        assert!(ensemble.serves(server) && !ensemble.is_connected(holder));
+        require!(ensemble.serves(server) && !ensemble.is_connected(holder));
         ensemble.recover().map(|_| ())
     };
     holds(plan(5), scenario, &[Bug::PingsTrusted]);

@@ -62,7 +62,7 @@ fn an_epoch_without_data_wins_no_election() {
         [2, 1].into_iter().try_for_each(|index| ensemble.start(index))?;
         for _ in 0..1000 {
             ensemble.run_for(5)?;
-            assert!(!ensemble.is_elected(2) && !ensemble.serves(1));
+            require!(!ensemble.is_elected(2) && !ensemble.serves(1));
         }
         ensemble.recover().map(|_| ())
     };
@@ -86,7 +86,7 @@ fn a_gap_before_a_new_epoch_is_repaired_in_any_order_of_starts() {
                 ensemble.start(index)?;
                 ensemble.run_for(700)?;
             }
-            assert_eq!(ensemble.recover()?.repairs, 1);
+            require_eq!(ensemble.recover()?.repairs, 1);
             assert!(ensemble.data_files(2).is_superset(&files));
         }
         Ok(())
@@ -140,7 +140,7 @@ fn deleting_the_damaged_files_does_not_make_a_voter() {
             damage_all(&mut ensemble, 2, prefix, &Harm::Delete);
         }
         ensemble.start(2)?;
-        assert!(ensemble.is_damaged(2));
+        require!(ensemble.is_damaged(2));
         ensemble.recover().map(|_| ())
     };
     holds(plan(3), scenario, &[Bug::DamageForgotten]);
@@ -170,7 +170,7 @@ fn a_member_without_its_promise_waits_for_all_voters_or_a_new_epoch() {
         ensemble.damage(0, "acceptedEpoch", Harm::Cut(0));
         ensemble.start(0)?;
         ensemble.run_for(8000)?;
-        assert!(ensemble.is_damaged(0), "server 1 may be a candidate with its promise");
+        require!(ensemble.is_damaged(0), "server 1 may be a candidate with its promise");
         if comes_back {
             ensemble.start(1)?;
         } else {
@@ -262,7 +262,7 @@ fn a_follower_that_has_not_accepted_the_epoch_is_no_witness_for_its_leader() {
         run_until(&mut ensemble, |ensemble| ensemble.has_leader(1))?;
         ensemble.block(1, leader);
         ensemble.run_for(2400)?;
-        assert!(ensemble.is_damaged(0));
+        require!(ensemble.is_damaged(0));
         ensemble.recover().map(|_| ())
     };
     holds(plan(5), scenario, &[Bug::UnpromisedFollowerAnswers]);
@@ -308,7 +308,7 @@ fn only_one_is_repaired(ensemble: &mut Ensemble, wrong: usize) -> Outcome {
     ensemble.run_for(8000)?;
     write_on_leader(ensemble, 2)?;
     for index in 0..3 {
-        assert!(ensemble.serves(index) && ensemble.has_right_tree(index), "{index}");
+        require!(ensemble.serves(index) && ensemble.has_right_tree(index), "{index}");
         assert_eq!(
             ensemble.file_names(index, "damaged-").is_empty(),
             index != wrong,
@@ -334,7 +334,7 @@ fn a_wrong_tree_is_replaced_once() {
         ensemble.crash((wrong + 1) % 3, false);
         let acknowledged = ensemble.acknowledged();
         write_on_leader(&mut ensemble, 3)?;
-        assert!(ensemble.acknowledged() > acknowledged && !ensemble.has_right_tree(wrong));
+        require!(ensemble.acknowledged() > acknowledged && !ensemble.has_right_tree(wrong));
         Ok(())
     };
     holds(plan(3), scenario, &[Bug::TreeRepairedInVain]);
@@ -383,7 +383,7 @@ fn among_equal_histories_a_differing_tree_loses_the_election() {
         ensemble.crash(1, false);
         ensemble.run_for(seed * 700)?;
         ensemble.start(1)?;
-        assert_eq!(ensemble.leader()?, 1);
+        require_eq!(ensemble.leader()?, 1);
         ensemble.start(0)?;
         only_one_is_repaired(&mut ensemble, 2)
     };
@@ -421,7 +421,7 @@ fn a_wrong_tree_and_its_copy_do_not_outvote_the_right_one() {
             ensemble.run_for(4000)?;
             write_on_leader(&mut ensemble, 2)?;
         }
-        assert!(ensemble.serves(1) && ensemble.has_right_tree(1));
+        require!(ensemble.serves(1) && ensemble.has_right_tree(1));
         Ok(())
     };
     holds(plan(3), scenario, &[Bug::DoubtedTreesOutvote]);
@@ -438,7 +438,7 @@ fn a_leader_that_doubts_its_tree_does_not_send_it_before_a_comparison() {
         ensemble.wipe(1);
         ensemble.start(1)?;
         ensemble.run_for(1500)?;
-        assert!(!ensemble.serves(1));
+        require!(!ensemble.serves(1));
         ensemble.run_for(8000)?;
         assert!(ensemble.serves(1), "digests alone stop nothing");
         assert!((0..3).all(|index| ensemble.file_names(index, "damaged-").is_empty()));

@@ -1,7 +1,5 @@
 //! Scenarios with the identity of an ensemble: two histories meet, and one history gets two identities.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
 use zebu_sim::{Bug, Ensemble, Harm, Plan, Violation};
 use zebu_store::sim_disk::Fault;
 use zebu_zab::Mismatch;
@@ -9,17 +7,6 @@ use zebu_zab::Mismatch;
 use crate::{holds, plan, with_seeds, write};
 
 type Outcome = Result<(), Violation>;
-
-/// Checks that a scenario passes, and that it fails with `bug` for one of the same seeds.
-fn needs_rule(voters: usize, bug: Bug, scenario: impl Fn(u64, Plan) -> Outcome) {
-    with_seeds(|seed| scenario(seed, plan(voters)));
-    let faulty = Plan {
-        bug: Some(bug),
-        ..plan(voters)
-    };
-    let fails = |seed| !matches!(catch_unwind(AssertUnwindSafe(|| scenario(seed, faulty))), Ok(Ok(())));
-    assert!((0..8).any(fails), "{bug:?} is not found");
-}
 
 /// Returns an ensemble that has had this many further elections, and writes after each of them.
 fn aged(seed: u64, plan: Plan, elections: usize, writes: usize) -> Result<Ensemble, Violation> {
@@ -53,7 +40,7 @@ fn stays_out(ensemble: &mut Ensemble) -> Result<Option<Mismatch>, Violation> {
     let leader = ensemble.leader()?;
     write(ensemble, leader, 3)?;
     ensemble.run_for(12_000)?;
-    assert_eq!(
+    require_eq!(
         [0, 1, 2].map(|index| ensemble.serves(index)),
         [false, true, true],
         "{refusal:?}"
@@ -76,23 +63,24 @@ fn a_member_of_another_ensemble_stays_out_whether_it_is_behind_or_ahead() {
 
 #[test]
 fn votes_from_another_ensemble_do_not_count() {
-    needs_rule(3, Bug::ForeignVotesCounted, |seed, plan| {
+    let scenario = |seed, plan| {
         let mut ensemble = aged(seed, plan, 0, 5)?;
         ensemble.give_files_from(0, &aged(seed + 100, plan, 2, 5)?);
         ensemble.crash(1, false);
         ensemble.start(0)?;
         for _ in 0..2000 {
             ensemble.run_for(2)?;
-            assert!(!ensemble.is_elected(0));
+            require!(!ensemble.is_elected(0));
         }
         assert_eq!(ensemble.refusal(0), None, "one server is no proof against this one");
         Ok(())
-    });
+    };
+    holds(plan(3), scenario, &[Bug::ForeignVotesCounted]);
 }
 
 #[test]
 fn another_history_without_identity_is_recognized_by_its_transactions() {
-    needs_rule(3, Bug::OtherHistoryFollowed, |seed, plan| {
+    let scenario = |seed, plan| {
         let mut ensemble = aged(seed, plan, 0, 5)?;
         let mut other = aged(seed + 100, plan, 0, 4)?;
         other.crash(0, false);
@@ -106,7 +94,8 @@ fn another_history_without_identity_is_recognized_by_its_transactions() {
         assert!(ensemble.serves(1) && ensemble.serves(2) && !ensemble.serves(0));
         assert_eq!(ensemble.data_files(0), files);
         Ok(())
-    });
+    };
+    holds(plan(3), scenario, &[Bug::OtherHistoryFollowed]);
 }
 
 /// Returns an ensemble whose stopped server 0 has transactions from after the copies to which the others were set back.
@@ -265,35 +254,35 @@ fn joins_java(seed: u64, plan: Plan) -> Result<Ensemble, Violation> {
     ensemble.start(0)?;
     ensemble.run_for(3000)?;
     assert!(ensemble.serves(0));
-    assert!(ensemble.data_files(0).is_superset(&files));
+    require!(ensemble.data_files(0).is_superset(&files));
     Ok(ensemble)
 }
 
 #[test]
 fn under_a_java_leader_no_file_is_deleted() {
-    needs_rule(5, Bug::UnknownHistoryDeleted, |seed, plan| {
-        joins_java(seed, plan).map(|_| ())
-    });
+    let scenario = |seed, plan| joins_java(seed, plan).map(|_| ());
+    holds(plan(5), scenario, &[Bug::UnknownHistoryDeleted]);
 }
 
 #[test]
 fn a_history_from_a_java_leader_does_not_keep_the_former_identity() {
-    needs_rule(5, Bug::IdentityKeptUnderJava, |seed, plan| {
+    let scenario = |seed, plan| {
         let mut ensemble = joins_java(seed, plan)?;
         // The quorum now needs servers 0 and 1.
         ensemble.remove(3);
         ensemble.remove(4);
         ensemble.start(1)?;
         ensemble.run_for(6000)?;
-        assert!((0..3).all(|index| ensemble.serves(index)));
+        require!((0..3).all(|index| ensemble.serves(index)));
         Ok(())
-    });
+    };
+    holds(plan(5), scenario, &[Bug::IdentityKeptUnderJava]);
 }
 
 /// Two zebu servers lead in turn, each with only a Java follower, and never meet until the end.
 #[test]
 fn two_identities_of_one_history_converge() {
-    needs_rule(3, Bug::IdentityFirmEarly, |seed, plan| {
+    let scenario = |seed, plan| {
         let mut ensemble = aged(seed, plan, 0, 5)?;
         for index in 0..3 {
             ensemble.crash(index, false);
@@ -318,7 +307,8 @@ fn two_identities_of_one_history_converge() {
         }
         assert_ne!(ids[0], ids[1]);
         converges(&mut ensemble)
-    });
+    };
+    holds(plan(3), scenario, &[Bug::IdentityFirmEarly]);
 }
 
 /// Starts all servers, and checks that they end up with one firm identity.

@@ -29,7 +29,7 @@ fn loses_nothing(
     for client in clients {
         assert_eq!((ensemble.attempts(client), ensemble.answers(client)), (1, vec![0; 120]));
     }
-    assert_eq!(ensemble.report().repeated, 0, "the old leader has finished every write");
+    require_eq!(ensemble.report().repeated, 0, "the old leader has finished every write");
     Ok(())
 }
 
@@ -170,7 +170,7 @@ fn a_late_write_of_a_moved_session_does_not_reach_the_next_leader() {
         ensemble.move_leader(leader, Some(left))?;
         ensemble.run_for(3000)?;
         assert!(!ensemble.has_node(left, "/lock"));
-        assert_eq!(ensemble.attempts(client), 2);
+        require_eq!(ensemble.attempts(client), 2);
         ensemble.recover().map(drop)
     };
     holds(plan(3), scenario, &[Bug::MovedSessionHeld]);

@@ -2,6 +2,27 @@
 //! are covered by randomized simulations and by the tests of other crates.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
+/// Returns a violation from the function unless the condition holds. States what an injected bug is meant to break.
+macro_rules! require {
+    ($condition:expr) => { require!($condition, "{}", stringify!($condition)) };
+    ($condition:expr, $($message:tt)+) => {
+        let is_met: bool = $condition;
+        if !is_met {
+            let what = format!("{}:{}: {}", file!(), line!(), format_args!($($message)+));
+            return Err(zebu_sim::Violation { what, at_ms: None, is_panic: false });
+        }
+    };
+}
+
+/// Like `require!`, for two values that must be equal.
+macro_rules! require_eq {
+    ($found:expr, $wanted:expr) => { require_eq!($found, $wanted, "{}", stringify!($found)) };
+    ($found:expr, $wanted:expr, $($message:tt)+) => {
+        let (found, wanted) = ($found, $wanted);
+        require!(found == wanted, "{}: {found:?} instead of {wanted:?}", format_args!($($message)+));
+    };
+}
+
 mod contact;
 mod damage;
 mod disks;
@@ -19,9 +40,7 @@ mod sessions;
 mod sync;
 mod time;
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
-
-use zebu_sim::{Bug, Ensemble, Plan, Violation};
+use zebu_sim::{Bug, Ensemble, Plan, Violation, find};
 
 /// Runs a scenario with several seeds. The runs differ only in their message delays.
 fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
@@ -33,16 +52,13 @@ fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
 }
 
 /// Checks that a scenario passes normally, and that it detects each bug in `faults` with a seed that passes without it.
+/// Only a violation counts, from the simulator or from `require!`. A failed `assert!` is a broken scenario.
 fn holds(plan: Plan, scenario: impl Fn(u64, Plan) -> Result<(), Violation>, faults: &[Bug]) {
     with_seeds(|seed| scenario(seed, plan));
     for bug in faults {
-        let faulty = Plan {
-            bug: Some(*bug),
-            ..plan
-        };
-        let passes = |seed, plan| matches!(catch_unwind(AssertUnwindSafe(|| scenario(seed, plan))), Ok(Ok(())));
-        let is_found = (0..60).any(|seed| !passes(seed, faulty) && passes(seed, plan));
-        assert!(is_found, "{bug:?} is not found");
+        let found = (0..60).find_map(|seed| Some((seed, find(*bug, seed, plan, &scenario)?)));
+        let (seed, violation) = found.unwrap_or_else(|| panic!("{bug:?} is not found"));
+        println!("{bug:?} is found by seed {seed}: {violation}");
     }
 }
 

@@ -14,7 +14,7 @@ fn a_leader_with_a_stalled_disk_holds_up_nobody() {
         ensemble.stall_disk(leader, 1500);
         write(&mut ensemble, leader, 5)?;
         ensemble.run_for(300)?;
-        assert_eq!(ensemble.acknowledged(), before + 5);
+        require_eq!(ensemble.acknowledged(), before + 5);
         ensemble.recover().map(|_| ())
     };
     holds(plan(3), scenario, &[Bug::LeaderWaitsForItsDisk]);
@@ -34,7 +34,7 @@ fn a_stopping_leader_sends_its_last_commits() {
             ensemble.end(leader)?;
             ensemble.run_for(600)?;
             let is_committed = ensemble.has_node((leader + 1) % 3, "/last");
-            assert_eq!(
+            require_eq!(
                 ensemble.answers(client),
                 vec![0; usize::from(is_committed)],
                 "seed {seed}, after {later_ms} ms"
@@ -63,7 +63,7 @@ fn a_snapshot_transfer_may_take_longer_than_init_limit() {
         ensemble.run_for(4500)?;
         assert!(!ensemble.serves(wiped), "the tree takes longer");
         ensemble.run_for(20_000)?;
-        assert!(ensemble.serves(wiped));
+        require!(ensemble.serves(wiped));
         assert_eq!(ensemble.leader()?, leader);
         ensemble.recover().map(|_| ())
     };
@@ -95,7 +95,7 @@ fn a_quorum_forms_although_it_needs_a_large_snapshot() {
         let before = ensemble.report();
         ensemble.run_for(30_000)?;
         assert!(ensemble.serves(leader) && ensemble.serves(behind));
-        assert_eq!(ensemble.report().settles, before.settles, "the first attempt succeeds");
+        require_eq!(ensemble.report().settles, before.settles, "the first attempt succeeds");
         Ok(())
     };
     let plan = Plan {

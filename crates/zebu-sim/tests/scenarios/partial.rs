@@ -174,6 +174,9 @@ fn a_half_broken_voter_does_not_keep_the_healthy_ones_apart() {
     }
 }
 
+/// The plan does not set `low_disk_ms_max`. A scenario has no random faults, so the setting would only add the final
+/// check of the plans `low-disks`. That check waits for a client that writes by itself, which no scenario has: it fails
+/// even if nothing has happened to the ensemble.
 #[test]
 fn a_full_leader_makes_way_for_a_voter_that_cannot_reach_it() {
     with_seeds(|seed| {

@@ -14,7 +14,7 @@ fn are_undisturbed(mut ensemble: Ensemble, clients: &[usize]) -> Result<(), Viol
         ensemble.answers(*client);
         ensemble.ask(*client, &[Op::Set("/")]);
         ensemble.run_for(1000)?;
-        assert_eq!(ensemble.attempts(*client), 1);
+        require_eq!(ensemble.attempts(*client), 1);
         assert!(ensemble.answers(*client).contains(&0));
     }
     ensemble.recover().map(drop)
@@ -30,7 +30,7 @@ fn a_learner_whose_link_stalls_stays_with_its_leader_and_answers_reads() {
             let client = connected(&mut ensemble, learner, 2400)?;
             ensemble.stall_links(learner, 1800);
             write(&mut ensemble, leader, 300)?;
-            assert!(ensemble.serves(learner));
+            require!(ensemble.serves(learner));
             ensemble.run_for(500)?;
             are_undisturbed(ensemble, &[client])
         };
@@ -80,7 +80,7 @@ fn a_paused_leader_is_awaited_if_an_election_would_take_longer() {
             ensemble.run_for(1000)?;
             ensemble.pause(leader, 1600);
             ensemble.run_for(4000)?;
-            assert_eq!(ensemble.report().epochs, epochs);
+            require_eq!(ensemble.report().epochs, epochs);
             ensemble.recover().map(drop)
         };
         holds(plan(3), scenario, &[Bug::SlowElectionIgnored]);
@@ -102,7 +102,7 @@ fn a_leader_whose_only_follower_stalls_keeps_its_clients_until_the_sync_limit() 
         ensemble.answers(client);
         ensemble.ask(client, &[Op::Get("/none")]);
         ensemble.run_for(50)?;
-        assert!(!ensemble.serves(leader) && !ensemble.answers(client).is_empty());
+        require!(!ensemble.serves(leader) && !ensemble.answers(client).is_empty());
         ensemble.run_for(2000)?;
         are_undisturbed(ensemble, &[client])
     };
@@ -122,7 +122,7 @@ fn a_follower_that_has_lost_its_link_lets_short_sessions_go_early_and_the_others
         ensemble.reset_links(follower);
         for (ms, are_connected) in [(250, [false, true]), (800, [false, false])] {
             ensemble.run_for(ms)?;
-            assert_eq!(clients.map(|client| ensemble.is_connected(client)), are_connected);
+            require_eq!(clients.map(|client| ensemble.is_connected(client)), are_connected);
         }
         ensemble.recover().map(drop)
     };
@@ -223,7 +223,7 @@ fn the_doubts_of_a_minority_renew_no_lease() {
             ensemble.block(follower, leader);
         }
         ensemble.run_for(900)?;
-        assert!(!ensemble.is_connected(client));
+        require!(!ensemble.is_connected(client));
         ensemble.recover().map(drop)
     };
     holds(plan(5), scenario, &[Bug::AnyDoubtTrusted]);
@@ -352,7 +352,7 @@ fn a_follower_that_was_cut_off_with_its_leader_keeps_its_clients_and_their_watch
         write(&mut ensemble, next, 60 * usize::from(seed % 2 == 0))?;
         ensemble.unblock();
         ensemble.run_for(3000)?;
-        assert_eq!(ensemble.answers(busy), [0, 0]);
+        require_eq!(ensemble.answers(busy), [0, 0]);
         are_undisturbed(ensemble, &[idle, busy])
     };
     holds(

@@ -38,7 +38,7 @@ fn busy_clients_of_the_other_servers_do_not_notice_the_loss_of_a_leader() {
             }
             ensemble.run_for(5000)?;
             for client in clients {
-                assert_eq!((ensemble.attempts(client), ensemble.answers(client)), (1, vec![0; 80]));
+                require_eq!((ensemble.attempts(client), ensemble.answers(client)), (1, vec![0; 80]));
             }
             assert!(ensemble.report().repeated > 0);
             ensemble.recover().map(drop)
@@ -113,7 +113,7 @@ fn sync(ensemble: &mut Ensemble, client: usize) -> Result<(), Violation> {
 fn late_write_has_no_effect(mut ensemble: Ensemble, within_ms: u64) -> Result<(), Violation> {
     ensemble.run_for(within_ms)?;
     let leader = ensemble.leader()?;
-    assert!(!ensemble.has_node(leader, "/late"));
+    require!(!ensemble.has_node(leader, "/late"));
     ensemble.recover().map(drop)
 }
 
@@ -234,7 +234,7 @@ fn a_leader_that_wakes_from_a_pause_answers_no_handshake_before_it_hears_a_quoru
         let session = ensemble.session(client);
         ensemble.go(client, old);
         ensemble.run_for(6000)?;
-        assert!(ensemble.is_connected(client) && ensemble.session(client) == session);
+        require!(ensemble.is_connected(client) && ensemble.session(client) == session);
         ensemble.recover().map(drop)
     };
     holds(plan(3), scenario, &[Bug::WokenLeaderAdmits]);

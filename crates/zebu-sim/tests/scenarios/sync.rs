@@ -139,7 +139,7 @@ fn proposals_may_be_acknowledged_before_newleader() {
         let before = ensemble.acknowledged();
         write(&mut ensemble, leader, 3)?;
         ensemble.run_for(200)?;
-        assert_eq!(ensemble.acknowledged(), before + 3);
+        require_eq!(ensemble.acknowledged(), before + 3);
         ensemble.recover().map(|_| ())
     };
     holds(plan(3), scenario, &[Bug::FirstAckIsTheHistorys]);

@@ -43,6 +43,10 @@ fn is_found(plant: Plant) {
     let mut placed = 0;
     for seed in 100..112 {
         let mut records = good(seed, 1500);
+        assert!(
+            !plant.is_found(&check(&records)),
+            "seed {seed}: found before it is inserted"
+        );
         let Ok(what) = plant.put(&mut records) else { continue };
         placed += 1;
         let report = check(&records);
