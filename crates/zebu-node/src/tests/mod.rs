@@ -7,6 +7,7 @@ mod create2;
 mod ensemble;
 mod local;
 mod order;
+mod records;
 mod restore;
 mod room;
 mod sessions;

@@ -224,6 +224,36 @@ fn create_replayed_onto_a_recreated_node_resets_it() {
     assert_eq!((bench.tree.digest(), bench.tree.data_bytes()), (digest, bytes));
 }
 
+/// ZOOKEEPER-3145: a Java server can write the parent into a snapshot before a session closes, and its children
+/// afterwards. Unless the replay raises `pzxid`, a client that renews its child watch on this server misses the event.
+#[test]
+fn replayed_close_raises_the_pzxid_of_the_parent_of_a_missing_node() {
+    let mut bench = Bench::new(Settings::default());
+    bench.run(&create("/p", CreateMode::Persistent));
+    bench.run(&create("/p/e", CreateMode::Ephemeral));
+    let before = bench.zxid;
+    let close = bench.prepare(&Request::CloseSession);
+    bench.apply(&close);
+    assert_eq!(bench.tree.node("/p").unwrap().stat().pzxid, close.header.zxid);
+
+    let mut loader = Loader::new(Settings::default());
+    for path in ["", "/p"] {
+        let record = NodeRecord {
+            path: path.into(),
+            data: None,
+            acl_key: -1,
+            stat: zebu_proto::StatPersisted {
+                pzxid: before,
+                ..Default::default()
+            },
+        };
+        loader.node(&record).unwrap();
+    }
+    let mut tree = loader.finish(before).unwrap();
+    tree.apply(&close, &mut ());
+    assert_eq!(tree.node("/p").unwrap().stat().pzxid, close.header.zxid);
+}
+
 /// Returns a tree loaded from a snapshot in which `/lock` refers to a missing ACL. This happens when a node is created
 /// after a Java server has written the ACL table, but before it has finished writing the nodes.
 fn with_unknown_acl() -> Tree {

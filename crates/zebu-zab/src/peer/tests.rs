@@ -345,6 +345,56 @@ fn a_server_that_lost_its_data_is_trusted_only_with_the_whole_history() {
     assert!(peer.is_trusted());
 }
 
+/// Returns the state and the epoch in the peer's answer to server 2, which looks for a leader.
+fn answer_to_a_looking_server(peer: &mut Peer) -> Option<(PeerState, i64)> {
+    let mut out = Vec::new();
+    peer.notified(Sid(2), &says(PeerState::Looking, 2, 1), Millis(2000), &mut out);
+    out.iter().find_map(|effect| match effect {
+        Effect::Notify(sent) => Some((sent.notification.state, sent.notification.vote.peer_epoch)),
+        _ => None,
+    })
+}
+
+/// ZOOKEEPER-1732, 1805, 1818: a looking server joins only if a quorum names the same leader and epoch. Members that
+/// kept the epochs of the votes by which they found the leader would differ, and lock that server out.
+#[test]
+fn follower_and_leader_answer_with_the_new_epoch_after_a_synchronization() {
+    let own = OwnHistory {
+        accepted_epoch: Epoch(7),
+        current_epoch: Epoch(7),
+        last_zxid: Zxid(7 << 32 | 5),
+    };
+    let (epoch, now, mut out) = (Epoch(8), Millis(1000), Vec::new());
+
+    let mut follower = meets_leader_of(7, own, false);
+    follower.leader_connected(now, &mut out);
+    let info = LeaderMessage::LeaderInfo {
+        epoch,
+        protocol_version: 0x10000,
+        testimony: None,
+    };
+    follower.receive_from_leader(info, None, now, &mut out);
+    follower.accepted_epoch_saved(epoch, now, &mut out);
+    follower.receive_from_leader(LeaderMessage::Diff { zxid: own.last_zxid }, None, now, &mut out);
+    follower.receive_from_leader(LeaderMessage::NewLeader { epoch, config: None }, None, now, &mut out);
+    follower.current_epoch_saved(epoch, now, &mut out);
+    follower.receive_from_leader(LeaderMessage::UpToDate, None, now, &mut out);
+    assert_eq!(follower.established(), Some(epoch), "{out:?}");
+    assert_eq!(
+        answer_to_a_looking_server(&mut follower),
+        Some((PeerState::Following, 8))
+    );
+
+    // The only voter is its own quorum.
+    let mut leader = Peer::new(voter(members_of(1)), own, RecentHistory::new(own.last_zxid, 10));
+    leader.settled(own.last_zxid, None, Millis(0), &mut out);
+    leader.tick(now, &mut out);
+    leader.accepted_epoch_saved(epoch, now, &mut out);
+    leader.current_epoch_saved(epoch, now, &mut out);
+    assert_eq!(leader.established(), Some(epoch), "{out:?}");
+    assert_eq!(answer_to_a_looking_server(&mut leader), Some((PeerState::Leading, 8)));
+}
+
 /// Creates server 1 and delivers votes from the leader (server 3) and a follower (server 2), both in `epoch`.
 fn meets_leader_of(epoch: i64, own: OwnHistory, is_untrusted: bool) -> Peer {
     let config = PeerConfig {
