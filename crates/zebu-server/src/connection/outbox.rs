@@ -485,9 +485,9 @@ mod tests {
         queue.rope.put(&[0]);
         std::thread::scope(|scope| {
             let check = scope.spawn(|| outbox.is_drained());
-            // Give the check time to reach the locked queue. Then begin to write, as `write_all` does.
-            std::thread::sleep(std::time::Duration::from_millis(50));
-            if let Some(mut writer) = outbox.writer.try_lock() {
+            // The check waits for the queue and holds the writer, so `write_all` cannot take the chunk meanwhile.
+            zebu_testkit::wait::until("the check holds the writer", || outbox.writer.is_locked());
+            if let Some(mut writer) = outbox.writer.try_lock_for(std::time::Duration::from_millis(50)) {
                 writer.current = queue.rope.take_chunk();
             }
             drop(queue);

@@ -337,8 +337,10 @@ mod tests {
         log.put(entries(WAITING_BYTES_MAX));
         let own = log.clone();
         let putting = thread::spawn(move || own.put(entries(1)));
-        thread::sleep(Duration::from_millis(20));
-        assert!(!putting.is_finished());
+        // The notification succeeds only if the thread waits. The thread finds no room, and waits again.
+        for _ in 0..2 {
+            zebu_testkit::wait::until("the thread waits for room", || log.has_room.notify_one());
+        }
         assert_eq!(log.take().map(|entries| entries.len()), Some(1));
         putting.join().unwrap();
         assert_eq!(log.take().map(|entries| entries.len()), Some(1));

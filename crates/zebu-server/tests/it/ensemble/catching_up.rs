@@ -213,6 +213,8 @@ fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
         members.run(leader);
     }
     let forgotten = members.follower();
+    // Without a transaction, the member would have nothing to keep.
+    members.client(forgotten, 30_000).create("/old", b"x");
     members.all().for_each(|number| members.stop(number));
     for other in members.all().filter(|number| *number != forgotten) {
         members.wipe(other);
@@ -221,6 +223,11 @@ fn a_member_with_data_from_before_a_restore_does_not_replace_the_ensemble() {
     let leader = members.leader();
     members.client(leader, 30_000).create("/new", b"x");
     members.run(forgotten);
+    until("the member has exchanged votes with the others", || {
+        members
+            .word(forgotten, "srvr")
+            .contains("Not ready: this server keeps its data")
+    });
     let started = Instant::now();
     while started.elapsed() < WATCHED {
         assert_eq!(members.mode(leader).as_deref(), Some("leader"));

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use zebu_testkit::client::{Acl, Event, Op, Session};
 use zebu_testkit::wait::until;
@@ -74,12 +74,19 @@ fn requests_wait_without_an_answer_until_the_quorum_is_back() {
         Op::create("/new", b""),
     ];
     let mut clients = ops.each_ref().map(|_| members.client(leader, LONG_MS));
+    // With a quorum, all these requests together are answered in a fraction of the time that each gets below.
+    let asked = Instant::now();
+    for (client, op) in clients.iter_mut().zip(&ops) {
+        assert_eq!(client.ask(op).err, code::OK);
+    }
+    let watched = (4 * asked.elapsed()).clamp(Duration::from_millis(100), Duration::from_secs(4));
+    clients[0].must(&Op::delete("/new", -1)).unwrap();
     leave_alone(&mut members, leader);
     for (client, op) in clients.iter_mut().zip(&ops) {
         client.send(op);
         let socket = client.socket();
         let patience = socket.read_timeout().unwrap();
-        socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        socket.set_read_timeout(Some(watched)).unwrap();
         assert!(
             socket.peek(&mut [0]).is_err(),
             "{op:?} is answered, or the connection is closed"

@@ -1,7 +1,7 @@
 //! Tests observers that learn from followers.
 
 use std::io::{Read, Write};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, TcpStream};
 use std::num::NonZeroU32;
 
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumPacket};
@@ -269,25 +269,38 @@ fn an_observer_receives_a_result_for_every_forwarded_request() {
     for (xid, op) in (1..).zip(ops) {
         socket.write_all(&request(xid, op)).unwrap();
     }
+    let mut txns = informs(socket, SESSION);
+    for xid in 1..=5 {
+        let record = txns.next().unwrap();
+        assert!(
+            record.header.cxid.0 == xid && matches!(record.txn, Txn::Error { .. }),
+            "{record:?}"
+        );
+    }
+}
+
+/// Reads the transactions of a session that arrive on an observer's connection.
+fn informs(mut socket: TcpStream, session: SessionId) -> impl Iterator<Item = TxnRecord> {
     let mut received = Vec::new();
-    let mut told = Vec::new();
-    while told.len() < ops.len() {
-        let mut buffer = [0; 4096];
-        let count = socket.read(&mut buffer).unwrap();
-        assert!(count > 0, "the connection was closed");
-        received.extend(&buffer[..count]);
-        while let Some((packet, used)) = QuorumPacket::decode(&received, 1 << 20).unwrap() {
+    // The time limit of the socket never ends the wait, because pings keep arriving.
+    std::iter::repeat_with(move || {
+        let mut found = None;
+        until("the observer receives a transaction", || {
+            let Some((packet, used)) = QuorumPacket::decode(&received, 1 << 20).unwrap() else {
+                let mut buffer = [0; 4096];
+                let count = socket.read(&mut buffer).unwrap();
+                assert!(count > 0, "the connection was closed");
+                received.extend(&buffer[..count]);
+                return false;
+            };
             if let LeaderMessage::Inform { txn, .. } = LeaderMessage::decode(&packet).unwrap() {
-                let record = TxnRecord::decode(txn).unwrap();
-                if record.header.session == SESSION {
-                    assert!(matches!(record.txn, Txn::Error { .. }), "{record:?}");
-                    told.push(record.header.cxid.0);
-                }
+                found = Some(TxnRecord::decode(txn).unwrap()).filter(|record| record.header.session == session);
             }
             received.drain(..used);
-        }
-    }
-    assert_eq!(told, [1, 2, 3, 4, 5]);
+            found.is_some()
+        });
+        found.unwrap()
+    })
 }
 
 const SESSION: SessionId = SessionId(7);
@@ -355,8 +368,20 @@ fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
         }
         .to_vec()
     };
-    // The client first connects to the observer, then moves to the follower.
     observer.write_all(&forward(0, -10, &LONG_MS.to_be_bytes())).unwrap();
+    let mut txns = informs(observer.try_clone().unwrap(), session);
+    // Forwards a write, waits for its transaction, and returns the value of the node after it.
+    let mut value_after = |xid, value: &str| {
+        let write = Op::set("/x", value, -1);
+        observer
+            .write_all(&forward(xid, write.number(), &write.body()))
+            .unwrap();
+        txns.find(|record| record.header.cxid.0 == xid).unwrap();
+        assert_eq!(witness.ask(&Op::Sync("/".into())).err, code::OK);
+        String::from_utf8(witness.ask(&Op::Get("/x".into())).body[4..9].to_vec()).unwrap()
+    };
+    // While the client is at the observer, such a write takes effect. Then the client moves to the follower.
+    assert_eq!(value_after(101, "early"), "early");
     let mut client = None;
     until("the session is resumed at the follower", || {
         client = Session::shake_hands(members.address(master), &super::resume_handshake(session.0));
@@ -365,10 +390,5 @@ fn a_late_write_from_an_observer_does_not_overwrite_a_newer_one() {
     let mut client = client.unwrap();
     assert_eq!(client.ask(&Op::set("/x", b"newer", -1)).err, code::OK);
     // Only now does the observer forward the older write.
-    let older = Op::set("/x", b"older", -1);
-    observer.write_all(&forward(1, older.number(), &older.body())).unwrap();
-    std::thread::sleep(std::time::Duration::from_millis(500));
-    assert_eq!(witness.ask(&Op::Sync("/".into())).err, code::OK);
-    let found = witness.ask(&Op::Get("/x".into())).body;
-    assert_eq!(std::str::from_utf8(&found[4..9]).unwrap(), "newer");
+    assert_eq!(value_after(102, "older"), "newer");
 }
