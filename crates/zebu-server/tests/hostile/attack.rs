@@ -123,9 +123,9 @@ where
         started.elapsed().as_secs_f64(),
         report.requests,
         report.slowest,
-        before.now >> 20,
-        memory.peak >> 20,
-        memory.now >> 20
+        before.resident_kib >> 10,
+        memory.peak_kib >> 10,
+        memory.resident_kib >> 10
     );
     if ended.is_err() {
         return Err("the attack did not finish in time".into());
@@ -133,7 +133,7 @@ where
     if report.is_disturbed() {
         return Err(format!("the witness waited {:?} for a reply", report.slowest).into());
     }
-    let grown = memory.peak.saturating_sub(before.now);
+    let grown = memory.peak_kib.saturating_sub(before.resident_kib) << 10;
     if grown > memory_max {
         return Err(format!(
             "the server grew by {} MiB, {} MiB are allowed",

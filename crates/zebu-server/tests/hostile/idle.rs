@@ -75,5 +75,5 @@ async fn open(attack: &Attack, target: &Target, count: usize) -> (Vec<TcpStream>
         let session = task.await.expect("a client panicked");
         sessions.push(session.expect("a session"));
     }
-    (sessions, target.memory().now)
+    (sessions, target.memory().resident_kib << 10)
 }

@@ -1,7 +1,6 @@
 //! Runs the server under attack in its own process.
 
 use std::env;
-use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::num::NonZeroU64;
@@ -10,6 +9,7 @@ use std::process::{Child, ChildStdin, Command, ExitCode, Stdio};
 
 use tempfile::TempDir;
 use zebu_server::{Config, Server};
+use zebu_testkit::process::Memory;
 
 /// Environment variable that holds the server's data directory. If it is set, this program runs as the server.
 pub(crate) const DIR_VARIABLE: &str = "ZEBU_HOSTILE_DATA_DIR";
@@ -71,15 +71,6 @@ pub(crate) struct Target {
     _dir: TempDir,
 }
 
-/// A process's resident memory, in bytes.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Memory {
-    /// Current value.
-    pub(crate) now: u64,
-    /// Peak value.
-    pub(crate) peak: u64,
-}
-
 impl Target {
     pub(crate) fn start() -> Self {
         Self::start_with(&[])
@@ -115,20 +106,7 @@ impl Target {
 
     /// Reads current and peak resident memory from `/proc`.
     pub(crate) fn memory(&self) -> Memory {
-        let path = format!("/proc/{}/status", self.child.id());
-        let status = fs::read_to_string(path).expect("a process that runs");
-        let kib = |name: &str| -> u64 {
-            let line = status
-                .lines()
-                .find(|line| line.starts_with(name))
-                .expect("a line of memory");
-            let digits: String = line.chars().filter(char::is_ascii_digit).collect();
-            digits.parse().expect("a number")
-        };
-        Memory {
-            now: kib("VmRSS:") << 10,
-            peak: kib("VmHWM:") << 10,
-        }
+        Memory::of(self.child.id()).expect("a process that runs")
     }
 
     /// Stops the server, which must exit successfully.

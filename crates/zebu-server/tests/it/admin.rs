@@ -3,46 +3,18 @@
 use std::io::{Read, Write};
 use std::net::SocketAddr;
 
-use serde_json::Value;
 use zebu_server::Config;
 use zebu_testkit::certificates::Authority;
 use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::http::{Request, Response, get};
 use zebu_testkit::ports::free_port;
 use zebu_testkit::socket::connect;
+use zebu_testkit::superuser::{AUTHORIZATION, DIGEST};
 use zebu_testkit::wait::until;
 
 use crate::ensemble::members::Members;
 use crate::tls::{Tunnel, settings};
 use crate::{Running, start};
-
-/// HTTP header that authenticates a request as the superuser.
-pub(crate) const SUPER: &str = "authorization: digest super:secret\r\n";
-/// `super:` followed by the hash of `super:secret`, in the form used in the server's configuration.
-pub(crate) const SUPER_DIGEST: &str = "super:lK75jTNcA+U9vtVEw5vB51mj/w4=";
-
-/// An admin server response.
-#[derive(Debug)]
-pub(crate) struct Answer {
-    pub(crate) status: u16,
-    head: String,
-    pub(crate) content: Vec<u8>,
-}
-
-impl Answer {
-    fn body(&self) -> &str {
-        str::from_utf8(&self.content).unwrap()
-    }
-
-    pub(crate) fn json(&self) -> Value {
-        serde_json::from_slice(&self.content).unwrap()
-    }
-
-    /// Returns the value of a response header.
-    fn field(&self, name: &str) -> Option<&str> {
-        let mut lines = self.head.lines();
-        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-    }
-}
 
 /// Starts a server with an admin port.
 pub(crate) fn start_with_port(configure: impl FnOnce(&mut Config)) -> (Running, SocketAddr) {
@@ -56,36 +28,11 @@ pub(crate) fn start_with_port(configure: impl FnOnce(&mut Config)) -> (Running, 
     (running, address)
 }
 
-/// Sends a request without a body. `more` contains extra headers, each followed by a line break.
-pub(crate) fn ask(address: SocketAddr, line: &str, more: &str) -> Answer {
-    send(address, line, more, "")
-}
-
-pub(crate) fn send(address: SocketAddr, line: &str, more: &str, content: impl AsRef<[u8]>) -> Answer {
-    send_to(&address.to_string(), address, line, more, content.as_ref())
-}
-
-/// Sends a request with its `Host` header set to `host`.
-fn send_to(host: &str, address: SocketAddr, line: &str, more: &str, content: &[u8]) -> Answer {
-    let mut socket = connect(address);
-    let head = format!("{line} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n{more}");
-    let length = content.len();
-    write!(socket, "{head}content-length: {length}\r\n\r\n").unwrap();
-    socket.write_all(content).unwrap();
-    let mut received = Vec::new();
-    socket.read_to_end(&mut received).unwrap();
-    let end = received.windows(4).position(|bytes| bytes == b"\r\n\r\n");
-    let content = received.split_off(end.expect("a response has a head") + 4);
-    let head = String::from_utf8(received).unwrap();
-    Answer {
-        status: head[9..12].parse().unwrap(),
-        head,
-        content,
-    }
-}
-
-fn get(address: SocketAddr, path: &str) -> Answer {
-    ask(address, &format!("GET {path}"), "")
+/// Sends a request without a body. An empty `authorization` is left out.
+pub(crate) fn ask(address: SocketAddr, line: &str, authorization: &str) -> Response {
+    Request::new(address, line)
+        .header("authorization", authorization)
+        .send()
 }
 
 #[test]
@@ -93,7 +40,7 @@ fn probes_are_answered() {
     let (_running, address) = start_with_port(|_| {});
     for (path, text) in [("/livez", "live\n"), ("/readyz", "ready\n"), ("/startupz", "started\n")] {
         let answer = get(address, path);
-        assert_eq!((answer.status, answer.body()), (200, text));
+        assert_eq!((answer.status, &*answer.text()), (200, text));
     }
 }
 
@@ -113,11 +60,11 @@ fn port_in_use_is_only_a_warning() {
 fn unknown_commands_and_other_methods_are_answered_as_by_java() {
     let (_running, address) = start_with_port(|_| {});
     let answer = get(address, "/commands/ruok");
-    assert_eq!(answer.body(), "{\n  \"command\" : \"ruok\",\n  \"error\" : null\n}");
-    assert!(answer.head.contains("content-type: application/json"), "{answer:?}");
+    assert_eq!(answer.text(), "{\n  \"command\" : \"ruok\",\n  \"error\" : null\n}");
+    assert_eq!(answer.header("content-type"), Some("application/json"));
     let answer = get(address, "/commands/%3Cb%3E%22");
     let expected = "{\n  \"command\" : \"<b>\\\"\",\n  \"error\" : \"Unknown command: <b>\\\"\"\n}";
-    assert_eq!((answer.status, answer.body()), (200, expected));
+    assert_eq!((answer.status, &*answer.text()), (200, expected));
     for (method, status) in [
         ("PUT", 405),
         ("DELETE", 405),
@@ -127,7 +74,7 @@ fn unknown_commands_and_other_methods_are_answered_as_by_java() {
         ("OPTIONS", 200),
     ] {
         let answer = ask(address, &format!("{method} /commands/ruok"), "");
-        assert_eq!((answer.status, answer.body()), (status, ""), "{method}");
+        assert_eq!((answer.status, &*answer.text()), (status, ""), "{method}");
     }
     assert_eq!(get(address, "/other").status, 404);
 }
@@ -209,22 +156,22 @@ fn commands_have_javas_fields() {
         for command in commands {
             let answer = get(address, &format!("/commands/{command}"));
             assert_eq!(answer.status, 200, "{command}");
-            assert_eq!(names(answer.body()), expected, "{command}");
+            assert_eq!(names(&answer.text()), expected, "{command}");
             let primary = commands[0].split('?').next().unwrap();
             assert_eq!(answer.json()["command"], primary, "{command}");
         }
     }
     let leader = get(address, "/commands/leader");
     let expected = "{\n  \"error\" : \"server is not initialized\",\n  \"command\" : \"leader\"\n}";
-    assert_eq!(leader.body(), expected);
+    assert_eq!(leader.text(), expected);
     let monitor = get(address, "/commands/mntr").json();
     assert_eq!(monitor["server_state"], "standalone");
     assert!(monitor["znode_count"].is_u64() && monitor["avg_latency"].is_f64());
     let environment = get(address, "/commands/envi");
-    assert_eq!(names(environment.body()).len(), 18 + 2);
+    assert_eq!(names(&environment.text()).len(), 18 + 2);
     let page = get(address, "/commands");
     // Those of Java, `drain` and `move_leader`.
-    assert_eq!(page.body().lines().count(), 2 * (29 + 2), "{}", page.body());
+    assert_eq!(page.text().lines().count(), 2 * (29 + 2), "{}", page.text());
 }
 
 /// Returns a client that owns one ephemeral node and has set two watches.
@@ -243,7 +190,7 @@ fn lists_show_sessions_and_paths() {
     let client = client_with_nodes(&running);
     let session = client.id().to_string();
     let dump = get(address, "/commands/dump");
-    assert!(dump.body().contains("\"/a/<b>\\\"\""), "{}", dump.body());
+    assert!(dump.text().contains("\"/a/<b>\\\"\""), "{}", dump.text());
     let dump = dump.json();
     assert_eq!(dump["session_id_to_ephemeral_paths"][&session][0], "/a/<b>\"");
     let expiring = dump["expiry_time_to_session_ids"].as_object().unwrap();
@@ -268,9 +215,9 @@ fn lists_show_sessions_and_paths() {
 fn command_of_the_wrong_kind_is_refused_with_the_method_it_needs() {
     let (_running, address) = start_with_port(|_| {});
     let answer = ask(address, "POST /commands/ruok", "");
-    assert_eq!((answer.status, answer.field("allow")), (405, Some("GET, HEAD")));
+    assert_eq!((answer.status, answer.header("allow")), (405, Some("GET, HEAD")));
     let answer = ask(address, "GET /commands/set_trace_mask", "");
-    assert_eq!(names(answer.body()), ["error", "command"]);
+    assert_eq!(names(&answer.text()), ["error", "command"]);
 }
 
 #[test]
@@ -278,26 +225,30 @@ fn web_pages_of_other_sites_cannot_change_anything() {
     let (running, address) = start_with_port(|_| {});
     let mask = || running.word("gtmk");
     let before = mask();
-    let line = "GET /commands/stmk?traceMask=1";
-    for field in [
-        "sec-fetch-site: cross-site\r\n",
-        "sec-fetch-site: same-site\r\n",
-        "origin: http://example.org\r\n",
+    let with = |name, value| {
+        Request::new(address, "GET /commands/stmk?traceMask=1")
+            .header(name, value)
+            .send()
+    };
+    for (name, value) in [
+        ("sec-fetch-site", "cross-site"),
+        ("sec-fetch-site", "same-site"),
+        ("origin", "http://example.org"),
     ] {
-        assert_eq!(ask(address, line, field).status, 403, "{field}");
+        assert_eq!(with(name, value).status, 403, "{name}: {value}");
     }
-    let answer = send_to("example.org", address, line, "", b"");
+    let answer = with("host", "example.org");
     assert_eq!(answer.status, 403);
     let error = answer.json()["error"].to_string();
     assert!(error.contains("localhost"), "{error}");
     assert_eq!(mask(), before);
-    assert_eq!(ask(address, line, "sec-fetch-site: same-origin\r\n").status, 200);
+    assert_eq!(with("sec-fetch-site", "same-origin").status, 200);
     assert_eq!(mask(), "1");
 }
 
 pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
     start_with_port(|config| {
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
         config.admin.rate_limit_interval = 0;
     })
 }
@@ -307,19 +258,16 @@ pub(crate) fn start_with_superuser() -> (Running, SocketAddr) {
 #[test]
 fn callers_with_a_password_may_use_any_name_of_the_server() {
     let (_running, address) = start_with_superuser();
-    let line = "GET /commands/snapshot?streaming=false";
-    for (credentials, status) in [
-        (SUPER, 200),
-        ("authorization: digest super:wrong\r\n", 403),
-        ("authorization: ip\r\n", 403),
-    ] {
-        let answer = send_to("zk.example.org", address, line, credentials, b"");
-        assert_eq!(answer.status, status, "{credentials}");
+    let by = |credentials| {
+        let request = Request::new(address, "GET /commands/snapshot?streaming=false").header("host", "zk.example.org");
+        request.header("authorization", credentials).send()
+    };
+    for (credentials, status) in [(AUTHORIZATION, 200), ("digest super:wrong", 403), ("ip", 403)] {
+        assert_eq!(by(credentials).status, status, "{credentials}");
     }
     // With a foreign `Host` header, the server must reject IP-based authentication regardless of the ACL. A malicious
     // web page could make a visitor's browser send such a request from a trusted address.
-    let answer = send_to("zk.example.org", address, line, "authorization: ip\r\n", b"");
-    assert!(answer.json()["error"].to_string().contains("web page"));
+    assert!(by("ip").json()["error"].to_string().contains("web page"));
 }
 
 #[test]
@@ -332,12 +280,12 @@ fn snapshots_require_a_permission_granted_specifically_to_the_caller() {
     ] {
         for (credentials, status) in [
             ("", 401),
-            ("authorization: Basic YTpi\r\n", 401),
-            ("authorization: world anyone\r\n", 401),
-            ("authorization: digest  super:secret\r\n", 401),
-            ("authorization: x509\r\n", 401),
-            ("authorization: ip\r\n", 403),
-            ("authorization: digest super:wrong\r\n", 403),
+            ("Basic YTpi", 401),
+            ("world anyone", 401),
+            ("digest  super:secret", 401),
+            ("x509", 401),
+            ("ip", 403),
+            ("digest super:wrong", 403),
         ] {
             assert_eq!(
                 ask(address, command, credentials).status,
@@ -346,7 +294,7 @@ fn snapshots_require_a_permission_granted_specifically_to_the_caller() {
             );
         }
     }
-    let error = ask(address, "GET /commands/snap", "authorization: ip\r\n").json()["error"].to_string();
+    let error = ask(address, "GET /commands/snap", "ip").json()["error"].to_string();
     assert!(error.contains("superuser") && error.contains("world:anyone"), "{error}");
 }
 
@@ -355,67 +303,58 @@ fn another_server_starts_from_a_snapshot() {
     let (running, address) = start_with_superuser();
     let mut client = client_with_nodes(&running);
     client.create("/last", b"data");
-    let answer = ask(address, "GET /commands/snapshot", SUPER);
+    let answer = ask(address, "GET /commands/snapshot", AUTHORIZATION);
     assert_eq!(answer.status, 200, "{answer:?}");
-    let length = answer.content.len().to_string();
-    assert_eq!(answer.field("snapshot_size"), Some(&*length));
-    assert_eq!(answer.field("content-length"), Some(&*length));
-    assert_eq!(answer.field("content-type"), Some("application/octet-stream"));
+    let length = answer.body.len().to_string();
+    assert_eq!(answer.header("snapshot_size"), Some(&*length));
+    assert_eq!(answer.header("content-length"), Some(&*length));
+    assert_eq!(answer.header("content-type"), Some("application/octet-stream"));
     let zxid = answer
-        .field("last_zxid")
+        .header("last_zxid")
         .and_then(|zxid| zxid.strip_prefix("0x"))
         .unwrap();
     let kept = running.dir.path().join("version-2").join(format!("snapshot.{zxid}"));
-    assert_eq!(std::fs::read(kept).unwrap(), answer.content);
+    assert_eq!(std::fs::read(kept).unwrap(), answer.body);
     let newest = get(address, "/commands/last_snapshot").json();
     assert_eq!(newest["zxid"], zxid);
     let other = start(|config| {
         let folder = config.data_dir.join("version-2");
         std::fs::create_dir(&folder).unwrap();
-        std::fs::write(folder.join(format!("snapshot.{zxid}")), &answer.content).unwrap();
+        std::fs::write(folder.join(format!("snapshot.{zxid}")), &answer.body).unwrap();
     });
     let mut client = Session::new(other.address, 30_000);
     assert_eq!(client.ask(&Op::GetAndWatch("/last".into())).body[4..8], *b"data");
-    let brief = ask(address, "GET /commands/snapshot?streaming=false", SUPER);
-    assert_eq!(names(brief.body()), ["command", "error"]);
-    assert!(brief.field("last_zxid").is_some());
+    let brief = ask(address, "GET /commands/snapshot?streaming=false", AUTHORIZATION);
+    assert_eq!(names(&brief.text()), ["command", "error"]);
+    assert!(brief.header("last_zxid").is_some());
 }
 
 #[test]
 fn snapshots_can_be_switched_off_and_are_limited() {
     let (_running, address) = start_with_port(|config| {
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
         config.admin.rate_limit_interval = u32::MAX;
         config.admin.restore_enabled = false;
     });
-    let take = || ask(address, "GET /commands/snapshot", SUPER).status;
+    let take = || ask(address, "GET /commands/snapshot", AUTHORIZATION).status;
     assert_eq!([take(), take()], [200, 429]);
-    assert_eq!(ask(address, "POST /commands/restore", SUPER).status, 503);
+    assert_eq!(ask(address, "POST /commands/restore", AUTHORIZATION).status, 503);
     let (_running, address) = start_with_port(|config| {
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
         config.admin.snapshot_enabled = false;
     });
-    assert_eq!(ask(address, "GET /commands/snapshot", SUPER).status, 503);
+    assert_eq!(ask(address, "GET /commands/snapshot", AUTHORIZATION).status, 503);
 }
 
 #[test]
 fn shed_clients_keep_their_sessions() {
     let (running, address) = start_with_superuser();
     let mut clients: Vec<Session> = (0..4).map(|_| Session::new(running.address, 30_000)).collect();
+    let post = |line, body: &str| Request::new(address, line).by_superuser().body(body).send();
     for (body, status) in [("", 400), ("{\"percentage\": 101}", 400), ("{\"percentage\": 0}", 200)] {
-        assert_eq!(
-            send(address, "POST /commands/shed", SUPER, body).status,
-            status,
-            "{body}"
-        );
+        assert_eq!(post("POST /commands/shed", body).status, status, "{body}");
     }
-    let answer = send(
-        address,
-        "POST /commands/shed_connections",
-        SUPER,
-        "{\"percentage\": 100}",
-    )
-    .json();
+    let answer = post("POST /commands/shed_connections", "{\"percentage\": 100}").json();
     assert_eq!(
         (&answer["connections_shed"], &answer["percentage_requested"]),
         (&4.into(), &100.into())
@@ -516,9 +455,9 @@ fn port_with_tls_only_accepts_certificates_as_credentials() {
     assert!(!answer.starts_with(b"HTTP"), "{answer:?}");
     for (name, status) in [("operator", 200), ("somebody", 403)] {
         let tunnel = Tunnel::new(address, settings(&authority.issue(name)));
-        let answer = ask(tunnel.address, "GET /commands/snapshot", "authorization: x509\r\n");
+        let answer = ask(tunnel.address, "GET /commands/snapshot", "x509");
         assert_eq!(answer.status, status, "{name}");
-        assert!(answer.field("strict-transport-security").is_some());
+        assert!(answer.header("strict-transport-security").is_some());
     }
 }
 
@@ -553,6 +492,7 @@ fn many_requests_at_once_are_answered_or_refused_while_clients_are_served() {
     const REQUESTS: usize = 300;
     let (running, address) = start_with_port(|_| {});
     let mut client = client_with_nodes(&running);
+    // Plain sockets, so that all requests are sent before the first response is read.
     let request = "GET /commands/monitor HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
     let mut sockets: Vec<_> = (0..REQUESTS).map(|_| connect(address)).collect();
     for socket in &mut sockets {
@@ -585,9 +525,9 @@ fn caller_behind_a_proxy_has_only_the_address_that_the_proxy_reports() {
         ("127.0.0.1, 192.0.2.7", 403),
         ("unknown", 401),
     ] {
-        let fields = format!("authorization: ip\r\nx-forwarded-for: {chain}\r\n");
+        let request = Request::new(address, "GET /commands/snapshot").header("authorization", "ip");
         assert_eq!(
-            ask(address, "GET /commands/snapshot", &fields).status,
+            request.header("x-forwarded-for", chain).send().status,
             status,
             "{chain}"
         );

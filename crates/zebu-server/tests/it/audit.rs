@@ -4,9 +4,11 @@ use std::path::Path;
 
 use zebu_server::{Config, Server};
 use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::http::Request;
+use zebu_testkit::superuser::{AUTHORIZATION, DIGEST};
 use zebu_testkit::wait::until;
 
-use crate::admin::{SUPER, SUPER_DIGEST, ask, send, start_with_port};
+use crate::admin::{ask, start_with_port};
 use crate::ensemble::members::Members;
 use crate::start;
 
@@ -127,13 +129,16 @@ fn failed_start_is_logged() {
 fn restore_is_logged_with_its_caller_and_outcome() {
     let (running, address) = start_with_port(|config| {
         with_audit_log(config);
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
     });
-    let snapshot = ask(address, "GET /commands/snapshot", SUPER).content;
-    let restore = |login, content: &[u8]| send(address, "POST /commands/restore", login, content).status;
-    assert_eq!(restore("authorization: digest eve:guess\r\n", b""), 403);
-    assert_eq!(restore(SUPER, b"damaged"), 400);
-    assert_eq!(restore(SUPER, &snapshot), 200);
+    let snapshot = ask(address, "GET /commands/snapshot", AUTHORIZATION).body;
+    let restore = |login, content: &[u8]| {
+        let request = Request::new(address, "POST /commands/restore").body(content);
+        request.header("authorization", login).send().status
+    };
+    assert_eq!(restore("digest eve:guess", b""), 403);
+    assert_eq!(restore(AUTHORIZATION, b"damaged"), 400);
+    assert_eq!(restore(AUTHORIZATION, &snapshot), 200);
     running.server.stop();
     let text = std::fs::read_to_string(running.dir.path().join("audit.log")).unwrap();
     let lines = text.lines().filter(|line| !line.contains("operation=server"));

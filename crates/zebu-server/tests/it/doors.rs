@@ -8,6 +8,7 @@ use zebu_server::config::ConsoleNodes;
 use zebu_server::{Config, Server};
 use zebu_testkit::certificates::{Authority, Issued};
 use zebu_testkit::client::{Acl, Handshake, Mode, Op, Session};
+use zebu_testkit::http::Request;
 use zebu_testkit::socket::connect;
 use zebu_tls::{ClientAuth, Mismatch, TlsSettings};
 
@@ -196,12 +197,17 @@ impl Site {
         let port = server.admin_address().unwrap();
         let tunnel = self.tunnel(caller, port);
         let credentials = match (caller, target) {
-            ("D", _) => format!("authorization: digest {LOGIN}\r\n"),
-            (_, "/commands/snapshot") => "authorization: x509\r\n".to_owned(),
-            _ => String::new(),
+            ("D", _) => &format!("digest {LOGIN}"),
+            (_, "/commands/snapshot") => "x509",
+            _ => "",
         };
-        let request = format!("GET {target} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{credentials}\r\n");
-        exchange(tunnel.as_ref().map_or(port, |tunnel| tunnel.address), &request)
+        let address = tunnel.as_ref().map_or(port, |tunnel| tunnel.address);
+        let request = Request::new(address, &format!("GET {target}")).header("authorization", credentials);
+        // A port that refuses the caller's certificate sends no response.
+        request
+            .try_send()
+            .map(|response| response.text().into_owned())
+            .unwrap_or_default()
     }
 }
 

@@ -1,13 +1,13 @@
 //! Tests the Prometheus metrics page.
 
 use std::collections::BTreeSet;
-use std::io::{Read, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener};
 
 use zebu_server::config::{Listen, MetricNames};
 use zebu_server::{Config, Server};
 use zebu_testkit::certificates::Authority;
 use zebu_testkit::client::{Op, Session};
+use zebu_testkit::http::{self, Request};
 use zebu_testkit::socket::word;
 use zebu_tls::TlsSettings;
 
@@ -29,23 +29,9 @@ fn exporter(configure: impl FnOnce(&mut Config)) -> Running {
     })
 }
 
-/// Sends an HTTP request, and returns the response headers and body.
-fn ask(address: SocketAddr, request: &str) -> (String, String) {
-    let mut socket = TcpStream::connect(address).unwrap();
-    let request = format!("{request}\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes()).unwrap();
-    let mut response = String::new();
-    socket.read_to_string(&mut response).unwrap();
-    let (head, content) = response.split_once("\r\n\r\n").unwrap();
-    (head.to_owned(), content.to_owned())
-}
-
 impl Running {
     fn metrics(&self, target: &str) -> String {
-        let address = self.server.metrics_address().unwrap();
-        let (head, page) = ask(address, &format!("GET {target} HTTP/1.1"));
-        assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
-        page
+        http::page(self.server.metrics_address().unwrap(), target).unwrap()
     }
 }
 
@@ -140,11 +126,13 @@ fn counters_have_the_names_of_release_3_10_if_wanted() {
     assert!(page.contains("\nop_count_total 0\n"));
     assert!(!page.contains("\nprocess_"));
     let address = running.server.metrics_address().unwrap();
-    let (head, page) = ask(
-        address,
-        "GET /metrics HTTP/1.1\r\nAccept: application/openmetrics-text;version=1.0.0,text/plain;q=0.5",
+    let wanted = "application/openmetrics-text;version=1.0.0,text/plain;q=0.5";
+    let response = Request::new(address, "GET /metrics").header("accept", wanted).send();
+    let (kind, page) = (response.header("content-type").unwrap(), response.text());
+    assert!(
+        kind.starts_with("application/openmetrics-text; version=1.0.0"),
+        "{kind}"
     );
-    assert!(head.contains("application/openmetrics-text; version=1.0.0"), "{head}");
     assert!(page.contains("\n# TYPE looking_count counter\nlooking_count_total 0\n"));
     assert!(page.ends_with("# EOF\n"));
 }
@@ -161,17 +149,12 @@ fn port_with_tls_answers_collectors_that_have_a_certificate() {
     let mut settings = TlsSettings::default();
     authority.issue("collector").apply(&mut settings);
     let tunnel = Tunnel::new(address, settings.clone());
-    let (head, page) = ask(tunnel.address, "GET /metrics HTTP/1.1");
-    assert!(head.starts_with("HTTP/1.1 200 "), "{head}");
+    let page = http::page(tunnel.address, "/metrics").unwrap();
     check_form(&page);
     assert!(page.contains("\ncertificate_seconds_left "));
     settings.key_store = None;
     let tunnel = Tunnel::new(address, settings);
-    let mut socket = TcpStream::connect(tunnel.address).unwrap();
-    let _ = socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n");
-    let mut response = Vec::new();
-    let _ = socket.read_to_end(&mut response);
-    assert_eq!(response, b"");
+    Request::new(tunnel.address, "GET /metrics").try_send().unwrap_err();
 }
 
 #[test]
@@ -179,14 +162,13 @@ fn other_requests_are_refused() {
     let running = exporter(|_| {});
     let address = running.server.metrics_address().unwrap();
     for (request, status) in [
-        ("GET / HTTP/1.1", "404"),
-        ("GET /metrics/ HTTP/1.1", "404"),
-        ("PUT /metrics HTTP/1.1", "405"),
-        ("TRACE /metrics HTTP/1.1", "403"),
-        ("HEAD /metrics HTTP/1.1", "200"),
+        ("GET /", 404),
+        ("GET /metrics/", 404),
+        ("PUT /metrics", 405),
+        ("TRACE /metrics", 403),
+        ("HEAD /metrics", 200),
     ] {
-        let (head, _) = ask(address, request);
-        assert!(head.starts_with(&format!("HTTP/1.1 {status} ")), "{request}: {head}");
+        assert_eq!(Request::new(address, request).send().status, status, "{request}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use zebu_server::Config;
 use zebu_testkit::client::{Acl, Op, Session};
+use zebu_testkit::superuser;
 
 use crate::sasl::{log_in, with_file_of_users};
 use crate::tls::secured;
@@ -10,9 +11,8 @@ const NO_AUTH: i32 = -102;
 
 /// All permissions, in bit order: read, write, create, delete, admin.
 const PERMISSIONS: [i32; 5] = [1, 2, 4, 8, 16];
-/// User names with the SHA-1 hashes of `alice:secret` and `super:root`, in the form used by `digest` ACLs.
+/// The user name with the SHA-1 hash of `alice:secret`, in the form used by `digest` ACLs.
 const ALICE: &str = "alice:aYXlLOpEooaV1cRAvUL1fp9Qt7E=";
-const SUPER: &str = "super:zUZ0bpqYS7FucDXsnUgxOWTto1s=";
 
 /// A table indexed by `[permission][operation]`. An entry is `true` if the operation succeeds on a node whose ACL
 /// grants only that permission.
@@ -66,7 +66,7 @@ fn prove(client: &mut Session, user_and_password: &str) {
 fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
     let server = secured(|config: &mut Config| {
         with_file_of_users(config);
-        config.auth.super_digest = Some(SUPER.into());
+        config.auth.super_digest = Some(superuser::DIGEST.into());
         config.auth.x509_super_user = Some("CN=root".to_owned());
         config.auth.super_users = vec!["admin".to_owned()];
     });
@@ -98,7 +98,7 @@ fn each_permission_permits_its_own_operation_to_the_owner_of_the_id() {
         ("sasl", "bob", new(), NOTHING),
         // The next three clients authenticate as a superuser, each in a different way. The two clients after them
         // merely use the name `super`, and must not get superuser rights.
-        ("sasl", "bob", by_password("super:root"), EVERYTHING),
+        ("sasl", "bob", by_password(superuser::LOGIN), EVERYTHING),
         ("digest", ALICE, root.client(), EVERYTHING),
         ("x509", "CN=alice", by_sasl("admin", "admin"), EVERYTHING),
         ("sasl", "bob", by_password("super:wrong"), NOTHING),

@@ -6,26 +6,32 @@ use std::path::Path;
 use serde_json::Value;
 use zebu_server::{Config, Server};
 use zebu_testkit::client::{Event, Mode, Op, Session};
+use zebu_testkit::http::{Request, Response};
+use zebu_testkit::superuser::{AUTHORIZATION, DIGEST};
 
 use crate::Running;
-use crate::admin::{Answer, SUPER, SUPER_DIGEST, ask, send, start_with_superuser};
+use crate::admin::{ask, start_with_superuser};
 use crate::ensemble::members::Members;
 
 const NO_NODE: i32 = -101;
 const NOT_READ_ONLY: i32 = -119;
 
 fn snapshot(address: SocketAddr) -> Vec<u8> {
-    let answer = ask(address, "GET /commands/snapshot", SUPER);
-    assert_eq!(answer.status, 200, "{answer:?}");
-    answer.content
+    ask(address, "GET /commands/snapshot", AUTHORIZATION)
+        .success()
+        .unwrap()
+        .body
 }
 
-fn restore(address: SocketAddr, snapshot: &[u8]) -> Answer {
-    send(address, "POST /commands/restore", SUPER, snapshot)
+fn restore(address: SocketAddr, snapshot: &[u8]) -> Response {
+    Request::new(address, "POST /commands/restore")
+        .by_superuser()
+        .body(snapshot)
+        .send()
 }
 
 /// Returns the node counts from a restore reply: created, changed, deleted, and skipped because they are ephemeral.
-fn counts(answer: &Answer) -> [i64; 4] {
+fn counts(answer: &Response) -> [i64; 4] {
     assert_eq!(answer.status, 200, "{answer:?}");
     let json = answer.json();
     assert!(json["last_zxid"].is_number() && json["error"].is_null(), "{json}");
@@ -131,7 +137,7 @@ fn damaged_snapshot_changes_nothing() {
 #[test]
 fn restores_are_limited_after_a_success() {
     let (running, address) = crate::admin::start_with_port(|config| {
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
         config.admin.rate_limit_interval = 1_000_000;
     });
     let empty = snapshot(address);
@@ -154,7 +160,7 @@ fn leader_restores_a_snapshot_on_all_members() {
         config.admin.address = "127.0.0.1".to_owned();
         config.admin.port = 0;
         config.admin.rate_limit_interval = 0;
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
     });
     let leader = members.leader();
     let follower = members.all().find(|number| *number != leader).unwrap();
@@ -215,7 +221,7 @@ fn snapshot_beyond_the_memory_limit_changes_nothing() {
     Session::new(source.address, 30_000).create("/large", &vec![1; 900_000]);
     let snapshot = snapshot(address);
     let (running, address) = crate::admin::start_with_port(|config| {
-        config.auth.super_digest = Some(SUPER_DIGEST.into());
+        config.auth.super_digest = Some(DIGEST.into());
         config.memory_limit_bytes = Some(1 << 20);
     });
     let answer = restore(address, &snapshot);
@@ -240,10 +246,13 @@ fn unknown_parameter_changes_nothing() {
         "abandon=true",
         "abandon=true&path=/a",
     ] {
-        let answer = send(address, &format!("POST /commands/restore?{query}"), SUPER, &empty);
-        assert_eq!(answer.status, 400, "{query}");
+        let request = Request::new(address, &format!("POST /commands/restore?{query}")).by_superuser();
+        assert_eq!(request.body(&empty).send().status, 400, "{query}");
     }
-    assert_eq!(ask(address, "POST /commands/restore?abandon=true", SUPER).status, 409);
+    assert_eq!(
+        ask(address, "POST /commands/restore?abandon=true", AUTHORIZATION).status,
+        409
+    );
     assert_eq!(data(&mut client, "/a"), Ok(Vec::new()));
 }
 
@@ -280,7 +289,7 @@ fn crash_during_a_restore_stops_writes_until_an_operator_decides() {
 
     for (lost, abandons) in [("/saved", false), ("/saved", true), ("/zebu-restore", false)] {
         let (running, address) = crate::admin::start_with_port(|config| {
-            config.auth.super_digest = Some(SUPER_DIGEST.into());
+            config.auth.super_digest = Some(DIGEST.into());
             copy_until(dir.path(), &config.data_dir, lost.as_bytes());
         });
         let mut client = Session::new(running.address, 30_000);
@@ -294,7 +303,7 @@ fn crash_during_a_restore_stops_writes_until_an_operator_decides() {
         assert_eq!(restore(address, b"damaged").status, 400);
         assert_eq!(client.ask(&write).err, NOT_READ_ONLY);
         let answer = match abandons {
-            true => ask(address, "POST /commands/restore?abandon=true", SUPER),
+            true => ask(address, "POST /commands/restore?abandon=true", AUTHORIZATION),
             false => restore(address, &snapshot),
         };
         assert_eq!(answer.status, 200, "{answer:?}");
