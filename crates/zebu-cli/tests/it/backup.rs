@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::Value;
 use tempfile::TempDir;
 use zebu_testkit::client::{Op, Session};
-use zebu_testkit::process::{Process, four_letter_word};
+use zebu_testkit::process::Process;
 use zebu_testkit::{ports, wait};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -268,7 +268,7 @@ fn retention_removes_old_parts_and_leftovers_but_no_other_files() {
     site.await_stored(&mut backup, site.write("b", 1));
     wait::until("the first part is removed", || !first.exists());
     assert!(!leftover.exists() && notes.exists());
-    let page = four_letter_word(metrics, "GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let page = zebu_testkit::http::page(metrics, "/metrics").unwrap();
     for line in ["lag_seconds ", "connected 1\n", "last_zxid 6\n", "gaps_total 0\n"] {
         assert!(page.contains(&format!("\nzebu_backup_{line}")), "{page}");
     }

@@ -11,13 +11,14 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use zebu_testkit::client::{Acl, Mode, Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
-use zebu_testkit::server::Product;
-use zebu_testkit::workspace::Workspace;
+use zebu_testkit::http::Request;
+use zebu_testkit::superuser::{self, LOGIN as SUPER};
 use zebu_testkit::{ports, socket};
+
+use crate::members::Members;
 
 const ZEBU: &str = env!("CARGO_BIN_EXE_zebu");
 const PATIENCE: Duration = Duration::from_secs(60);
-const SUPER: &str = "super:secret";
 
 /// Three running voters, and a fourth server that has not been started.
 struct Servers {
@@ -34,10 +35,9 @@ impl Servers {
 
     /// Like [`Servers::start`], but `edit` gets each server's id and `zoo.cfg`, and returns the file to use.
     fn start_with(more: &str, edit: impl Fn(usize, String) -> String) -> Self {
-        let dir = tempfile::tempdir().unwrap();
         let admin = ports::free_ports(1).unwrap();
         let lines = [
-            "DigestAuthenticationProvider.superDigest=super:lK75jTNcA+U9vtVEw5vB51mj/w4=",
+            superuser::SETTING,
             "preAllocSize=64\nstandaloneEnabled=false\nsilenceLimitMs=10000\nholdClientsMs=15000",
             more,
         ];
@@ -48,16 +48,12 @@ impl Servers {
             lines_of: [(0, vec![with_admin])].into(),
             ..Setup::default()
         };
-        let (workspace, places) = (
-            Workspace::locate().with_zebu_binary(ZEBU.into()),
-            Place::loopback_free(4).unwrap(),
-        );
-        let mut ensemble = Ensemble::prepare(&workspace, dir.path(), &setup, &[Product::Zebu; 4], &places).unwrap();
+        let mut members = Members::prepare(&setup, &Place::loopback_free(4).unwrap());
         for index in 0..3 {
-            let file = ensemble.member(index).folder().join("zoo.cfg");
-            fs::write(&file, edit(index + 1, fs::read_to_string(&file).unwrap())).unwrap();
-            ensemble.member(index).start().unwrap();
+            members.edit(index, |config| edit(index + 1, config));
+            members.run(index);
         }
+        let Members { ensemble, dir } = members;
         let admin = ([127, 0, 0, 1], admin).into();
         let servers = Self { ensemble, dir, admin };
         zebu_testkit::wait::until("three servers work", || {
@@ -88,12 +84,12 @@ impl Servers {
         assert!(code == 1 && text.contains(why), "{words}: {code}: {text}");
     }
 
-    fn post(&self, login: &str, command: &str, body: &str) -> String {
-        let head = format!("Authorization: digest {login}\r\nContent-Length: {}", body.len());
-        socket::word(
-            self.admin,
-            format!("POST /commands/{command} HTTP/1.0\r\n{head}\r\n\r\n{body}").as_bytes(),
-        )
+    fn post(&self, login: &str, command: &str, body: &str) -> u16 {
+        let request = Request::new(self.admin, &format!("POST /commands/{command}")).body(body);
+        request
+            .header("authorization", &format!("digest {login}"))
+            .send()
+            .status
     }
 
     /// Sends a control request as the superuser. `fields` are JSON.
@@ -383,13 +379,13 @@ fn changes_need_permission() {
         servers.refused("super:wrong", 1, words, "not authorized");
     }
     for command in ["drain", "move_leader"] {
-        assert!(servers.post("super:wrong", command, "").contains(" 403 "));
+        assert_eq!(servers.post("super:wrong", command, ""), 403);
     }
     assert!(servers.is_ready());
     assert_eq!(zebu("", &format!("member -s {} list", servers.at(1))).0, 0);
 
     let mut client = Session::new(servers.at(1), 40_000);
-    client.must(&Op::auth("digest", SUPER)).unwrap();
+    client.must(&superuser::auth()).unwrap();
     let acl = [Acl::new(3, "ip", "127.0.0.1")];
     client.must(&Op::set_acl("/zookeeper/config", acl)).unwrap();
     assert_eq!(zebu("", &format!("drain --undo -s {}", servers.at(1))).0, 0);
@@ -399,7 +395,7 @@ fn changes_need_permission() {
 fn permission_of_an_address_does_not_replace_an_enforced_login() {
     let servers = Servers::start("enforce.auth.enabled=true\nenforce.auth.schemes=digest");
     let mut client = Session::new(servers.at(1), 40_000);
-    client.must(&Op::auth("digest", SUPER)).unwrap();
+    client.must(&superuser::auth()).unwrap();
     client
         .must(&Op::set_acl("/", [Acl::new(31, "ip", "127.0.0.1")]))
         .unwrap();
@@ -439,11 +435,11 @@ fn invalid_requests_change_nothing() {
         ("drain", "{\"over_ms\":-1}"),
         ("drain?undo=true", ""),
     ] {
-        assert!(servers.post(SUPER, command, body).contains(" 400 "), "{command} {body}");
+        assert_eq!(servers.post(SUPER, command, body), 400, "{command} {body}");
     }
     assert!(servers.is_ready());
     zebu_testkit::wait::until("the leader permits the drain", || {
-        servers.post(SUPER, "drain", "").contains(" 200 ")
+        servers.post(SUPER, "drain", "") == 200
     });
     assert!(!servers.is_ready());
 }

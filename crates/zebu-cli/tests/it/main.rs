@@ -11,6 +11,7 @@ mod doctor;
 mod ensemble;
 mod log;
 mod manual;
+mod members;
 mod operators;
 mod past;
 mod repair;

@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use zebu_testkit::client::Session;
 
-use crate::status::{Ensemble, problems};
+use crate::members::Members;
+use crate::status::{problems, start};
 
 fn zebu(arguments: &[&str], last: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
@@ -43,16 +44,16 @@ fn is_well(document: &Value) -> bool {
 }
 
 /// Returns stopped servers that all have the nodes `/first`, `/middle` and `/last`.
-fn with_data() -> Ensemble {
-    let mut ensemble = Ensemble::start(|client| format!(":participant;{client}"), "4lw.commands.whitelist=*");
-    ensemble.until(&ensemble.all(), is_well);
-    let mut client = Session::new(ensemble.clients[0], 30_000);
+fn with_data() -> Members {
+    let mut ensemble = start(|line| line);
+    ensemble.until_status(&ensemble.all(), is_well);
+    let mut client = Session::new(ensemble.address(0), 30_000);
     for path in ["/first", "/middle", "/last"] {
         client.create(path, b"");
     }
     until("all have logged it", || {
         let has_last = |log: &PathBuf| position(log, b"/last").is_some();
-        (0..3).all(|number| files(&ensemble.folder(number), "log.").iter().any(has_last))
+        (0..3).all(|number| files(&ensemble.data(number), "log.").iter().any(has_last))
     });
     (0..3).for_each(|number| ensemble.kill(number));
     ensemble
@@ -76,8 +77,8 @@ fn damage_log(dir: &Path, path: &str) {
     std::os::unix::fs::FileExt::write_all_at(&file, b"?", at).unwrap();
 }
 
-fn has_node(ensemble: &Ensemble, number: usize, path: &str) -> bool {
-    let server = ensemble.clients[number].to_string();
+fn has_node(ensemble: &Members, number: usize, path: &str) -> bool {
+    let server = ensemble.address(number).to_string();
     zebu(&["shell", "-s", &server, "stat"], Path::new(path))
         .status
         .success()
@@ -86,16 +87,16 @@ fn has_node(ensemble: &Ensemble, number: usize, path: &str) -> bool {
 #[test]
 fn a_damaged_member_repairs_itself_under_load_although_it_is_killed_meanwhile() {
     let mut ensemble = with_data();
-    damage_log(&ensemble.folder(2), "/middle");
+    damage_log(&ensemble.data(2), "/middle");
     ensemble.run(2);
-    let marker = ensemble.folder(2).join("version-2/zebu.damaged");
+    let marker = ensemble.data(2).join("version-2/zebu.damaged");
     until("it has found the damage", || marker.exists());
     ensemble.kill(2);
     (0..2).for_each(|number| ensemble.run(number));
-    ensemble.until(&ensemble.all(), |document| {
+    ensemble.until_status(&ensemble.all(), |document| {
         (0..2).all(|number| document["servers"][number]["epoch"].is_number())
     });
-    let (address, is_over) = (ensemble.clients[0], AtomicBool::new(false));
+    let (address, is_over) = (ensemble.address(0), AtomicBool::new(false));
     thread::scope(|scope| {
         // One connection carries all writes, and each must succeed.
         let load = scope.spawn(|| {
@@ -106,15 +107,15 @@ fn a_damaged_member_repairs_itself_under_load_although_it_is_killed_meanwhile() 
             }
         });
         ensemble.run(2);
-        until("the copy begins", || !files(&ensemble.folder(2), "damaged-").is_empty());
+        until("the copy begins", || !files(&ensemble.data(2), "damaged-").is_empty());
         ensemble.kill(2);
         ensemble.run(2);
         until("the repair ends", || !marker.exists());
         is_over.store(true, Ordering::Relaxed);
         load.join().unwrap();
     });
-    ensemble.until(&ensemble.all(), is_well);
-    let kept = files(&ensemble.folder(2), "damaged-1.log.");
+    ensemble.until_status(&ensemble.all(), is_well);
+    let kept = files(&ensemble.data(2), "damaged-1.log.");
     assert!(kept.iter().any(|log| position(log, b"?middle").is_some()), "{kept:?}");
     // It votes again.
     ensemble.kill(0);
@@ -124,42 +125,42 @@ fn a_damaged_member_repairs_itself_under_load_although_it_is_killed_meanwhile() 
 #[test]
 fn status_and_doctor_say_what_is_left_until_one_member_accepts_the_loss() {
     let mut ensemble = with_data();
-    damage_log(&ensemble.folder(1), "/first");
-    damage_log(&ensemble.folder(2), "/middle");
+    damage_log(&ensemble.data(1), "/first");
+    damage_log(&ensemble.data(2), "/middle");
     (0..3).for_each(|number| ensemble.run(number));
     let waiting = |document: &Value| {
         let says_what_is_left =
             |problem: &&&str| problem.contains("can be read up to") && problem.contains("--accept-loss");
         problems(document).iter().filter(says_what_is_left).count()
     };
-    ensemble.until(&ensemble.all(), |document| waiting(document) == 2);
-    let doctor = text(&zebu(&["doctor"], &ensemble.folder(1).join("zoo.cfg")));
+    ensemble.until_status(&ensemble.all(), |document| waiting(document) == 2);
+    let doctor = text(&zebu(&["doctor"], &ensemble.config(1)));
     assert_eq!(doctor.matches("log.100000001 shows damage").count(), 3, "{doctor}");
-    let accepted = zebu(&["repair", "--accept-loss"], &ensemble.folder(2));
+    let accepted = zebu(&["repair", "--accept-loss"], &ensemble.data(2));
     assert!(
         accepted.status.success() && text(&accepted).contains("can be read up to"),
         "{accepted:?}"
     );
     ensemble.kill(2);
     ensemble.run(2);
-    ensemble.until(&ensemble.all(), is_well);
+    ensemble.until_status(&ensemble.all(), is_well);
     assert!((0..3).all(|number| has_node(&ensemble, number, "/last")));
 }
 
 #[test]
 fn a_member_with_a_new_disk_does_not_vote_after_zebu_repair() {
     let mut ensemble = with_data();
-    fs::remove_dir_all(ensemble.folder(2).join("version-2")).unwrap();
-    assert!(zebu(&["repair"], &ensemble.folder(2)).status.success());
+    fs::remove_dir_all(ensemble.data(2).join("version-2")).unwrap();
+    assert!(zebu(&["repair"], &ensemble.data(2)).status.success());
     [2, 1].into_iter().for_each(|number| ensemble.run(number));
     let is_waiting = |problem: &&str| problem.contains("a repair was requested");
-    ensemble.until(&ensemble.all(), |document| problems(document).iter().any(is_waiting));
+    ensemble.until_status(&ensemble.all(), |document| problems(document).iter().any(is_waiting));
     ensemble.run(0);
-    ensemble.until(&ensemble.all(), is_well);
+    ensemble.until_status(&ensemble.all(), is_well);
     assert!(has_node(&ensemble, 2, "/last"));
-    let refused = zebu(&["repair", "--accept-loss"], &ensemble.folder(2));
+    let refused = zebu(&["repair", "--accept-loss"], &ensemble.data(2));
     assert!(text(&refused).contains("has found no damage"), "{refused:?}");
-    let refused = zebu(&["repair"], ensemble.folder(2).parent().unwrap());
+    let refused = zebu(&["repair"], ensemble.dir.path());
     assert!(
         refused.status.code() == Some(1) && text(&refused).contains("myid"),
         "{refused:?}"
@@ -171,13 +172,13 @@ fn without_a_quorum_of_others_damage_ends_the_server_until_the_loss_is_accepted(
     for voters in [1, 2] {
         let mut ensemble = with_data();
         for number in 0..2 {
-            let file = ensemble.folder(number).join("zoo.cfg");
-            let text = fs::read_to_string(&file).unwrap();
             let is_kept = |line: &&str| !line.starts_with("server.3") && (voters == 2 || !line.starts_with("server."));
-            fs::write(&file, text.lines().filter(is_kept).collect::<Vec<_>>().join("\n")).unwrap();
+            ensemble.edit(number, |text| {
+                text.lines().filter(is_kept).collect::<Vec<_>>().join("\n")
+            });
         }
-        damage_log(&ensemble.folder(0), "/middle");
-        let refused = zebu(&["serve"], &ensemble.folder(0).join("zoo.cfg"));
+        damage_log(&ensemble.data(0), "/middle");
+        let refused = zebu(&["serve"], &ensemble.config(0));
         let log = text(&refused);
         let last = log.lines().last().unwrap();
         assert_eq!(refused.status.code(), Some(3), "{log}");
@@ -185,18 +186,18 @@ fn without_a_quorum_of_others_damage_ends_the_server_until_the_loss_is_accepted(
             last.contains("log.100000001") && last.contains("zebu repair --accept-loss"),
             "{log}"
         );
-        assert!(zebu(&["repair", "--accept-loss"], &ensemble.folder(0)).status.success());
+        assert!(zebu(&["repair", "--accept-loss"], &ensemble.data(0)).status.success());
         (0..voters).for_each(|number| ensemble.run(number));
         until("it serves", || has_node(&ensemble, 0, "/first"));
         assert_eq!(has_node(&ensemble, 0, "/last"), voters == 2);
-        assert!(!files(&ensemble.folder(0), "damaged-1.log.").is_empty());
+        assert!(!files(&ensemble.data(0), "damaged-1.log.").is_empty());
     }
 }
 
 #[test]
 fn an_empty_log_directory_ends_a_member_until_its_repair_is_requested() {
     let mut ensemble = with_data();
-    let (dir, file) = (ensemble.folder(2), ensemble.folder(2).join("zoo.cfg"));
+    let (dir, file) = (ensemble.data(2), ensemble.config(2));
     for log in files(&dir, "log.") {
         fs::remove_file(log).unwrap();
     }
@@ -206,12 +207,9 @@ fn an_empty_log_directory_ends_a_member_until_its_repair_is_requested() {
         dir.join("version-2/zebu.damaged").exists()
     });
     ensemble.kill(2);
-    let settings = fs::read_to_string(&file).unwrap();
-    fs::write(
-        &file,
-        format!("{settings}dataLogDir={}\n", dir.join("unmounted").display()),
-    )
-    .unwrap();
+    ensemble.edit(2, |settings| {
+        format!("{settings}dataLogDir={}\n", dir.join("unmounted").display())
+    });
     for _ in 0..2 {
         let refused = zebu(&["serve"], &file);
         assert!(
@@ -221,5 +219,5 @@ fn an_empty_log_directory_ends_a_member_until_its_repair_is_requested() {
     }
     assert!(zebu(&["repair"], &dir).status.success());
     (0..3).for_each(|number| ensemble.run(number));
-    ensemble.until(&ensemble.all(), is_well);
+    ensemble.until_status(&ensemble.all(), is_well);
 }

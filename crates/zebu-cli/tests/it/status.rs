@@ -2,110 +2,53 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::process::{Command, Output, Stdio};
 
 use serde_json::Value;
-use tempfile::TempDir;
+use zebu_testkit::ensemble::{Place, Setup};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::members::Members;
 
-/// A three-server ensemble. Dropping this value kills the servers.
-pub(crate) struct Ensemble {
-    dir: TempDir,
-    pub(crate) clients: Vec<SocketAddr>,
-    servers: Vec<Option<Child>>,
-}
-
-impl Drop for Ensemble {
-    fn drop(&mut self) {
-        for number in 0..self.servers.len() {
-            self.kill(number);
-        }
-    }
-}
-
-impl Ensemble {
-    /// Starts the servers. The `client` callback takes a server's client address, and returns the text to put at the
-    /// end of that server's `server.N` configuration line.
-    pub(crate) fn start(client: impl Fn(SocketAddr) -> String, more: &str) -> Self {
-        // Bind all ports at once so that they are distinct, then release them before the servers start.
-        let held: Vec<TcpListener> = (0..9)
-            .map(|_| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap())
-            .collect();
-        let addresses: Vec<SocketAddr> = held.iter().map(|listener| listener.local_addr().unwrap()).collect();
-        let clients = addresses[..3].to_vec();
-        let lines = (0..3).map(|number| {
-            let [quorum, election] = [3, 6].map(|first| addresses[first + number].port());
-            let client = client(clients[number]);
-            format!("server.{}=127.0.0.1:{quorum}:{election}{client}\n", number + 1)
+/// Starts three servers. `edit` gets each line of their `zoo.cfg`, and returns the line to use.
+pub(crate) fn start(edit: impl Fn(&str) -> &str) -> Members {
+    let setup = Setup {
+        tick_ms: 200,
+        init_limit_ticks: 100,
+        sync_limit_ticks: 50,
+        ..Setup::default()
+    };
+    let mut members = Members::prepare(&setup, &Place::loopback_free(3).unwrap());
+    for index in 0..3 {
+        members.edit(index, |config| {
+            config.lines().flat_map(|line| [edit(line), "\n"]).collect()
         });
-        let lines: String = lines.collect();
-        let ensemble = Self {
-            dir: tempfile::tempdir().unwrap(),
-            clients,
-            servers: vec![None, None, None],
-        };
-        for number in 0..3 {
-            let folder = ensemble.folder(number);
-            fs::create_dir(&folder).unwrap();
-            fs::write(folder.join("myid"), (number + 1).to_string()).unwrap();
-            let text = format!(
-                "admin.enableServer=false\ntickTime=200\ninitLimit=100\nsyncLimit=50\ndataDir={}\nclientPort={}\nclientPortAddress=127.0.0.1\n{more}\n{lines}",
-                folder.display(),
-                ensemble.clients[number].port()
-            );
-            fs::write(folder.join("zoo.cfg"), text).unwrap();
-        }
-        drop(held);
-        let mut ensemble = ensemble;
-        for number in 0..3 {
-            ensemble.run(number);
-        }
-        ensemble
+        members.run(index);
     }
+    members
+}
 
-    pub(crate) fn folder(&self, number: usize) -> PathBuf {
-        self.dir.path().join((number + 1).to_string())
-    }
+/// Removes the role and the client address from a line `server.N=...`.
+fn without_client(line: &str) -> &str {
+    line.split_once(":participant;").map_or(line, |(rest, _)| rest)
+}
 
-    pub(crate) fn run(&mut self, number: usize) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
-        command.arg("serve").arg(self.folder(number).join("zoo.cfg"));
-        let log = fs::File::create(self.folder(number).join("log")).unwrap();
-        self.servers[number] = Some(command.stderr(log).spawn().unwrap());
-    }
-
-    pub(crate) fn kill(&mut self, number: usize) {
-        if let Some(mut server) = self.servers[number].take() {
-            let _ = server.kill();
-            let _ = server.wait();
-        }
-    }
-
+impl Members {
     /// Reruns `zebu status` until `wanted` accepts its JSON output.
-    pub(crate) fn until(&self, servers: &str, wanted: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
-        loop {
+    pub(crate) fn until_status(&self, servers: &str, wanted: impl Fn(&Value) -> bool) -> Value {
+        self.until(|| {
             let output = status(&["--json", servers]);
             let document: Value = serde_json::from_slice(&output.stdout).unwrap();
             assert_eq!(output.status.success(), document["ok"] == true);
             if wanted(&document) {
-                return document;
+                Ok(document)
+            } else {
+                Err(format!("{document:#}"))
             }
-            if Instant::now() > deadline {
-                let logs = (0..3).map(|number| fs::read_to_string(self.folder(number).join("log")).unwrap());
-                panic!("{document:#}\n{}", logs.collect::<Vec<_>>().join("\n--\n"));
-            }
-            thread::sleep(Duration::from_millis(50));
-        }
+        })
     }
 
     pub(crate) fn all(&self) -> String {
-        let names: Vec<String> = self.clients.iter().map(ToString::to_string).collect();
-        names.join(",")
+        [0, 1, 2].map(|index| self.address(index).to_string()).join(",")
     }
 }
 
@@ -133,13 +76,13 @@ pub(crate) fn problems(document: &Value) -> Vec<&str> {
 
 #[test]
 fn status_of_one_server_finds_the_whole_ensemble() {
-    let mut ensemble = Ensemble::start(|client| format!(":participant;{client}"), "4lw.commands.whitelist=*");
-    let first = ensemble.clients[0].to_string();
-    ensemble.until(&first, |document| document["ok"] == true);
-    shell(ensemble.clients[1], &["create", "/a", "x"]);
+    let mut ensemble = start(|line| line);
+    let first = ensemble.address(0).to_string();
+    ensemble.until_status(&first, |document| document["ok"] == true);
+    shell(ensemble.address(1), &["create", "/a", "x"]);
     // On a busy machine, the leader may change once after startup, so retry the query.
     let has_epoch = |document: &Value| document["servers"][0]["epoch"].as_u64().is_some_and(|epoch| epoch > 0);
-    let document = ensemble.until(&first, |document| document["ok"] == true && has_epoch(document));
+    let document = ensemble.until_status(&first, |document| document["ok"] == true && has_epoch(document));
     let servers = document["servers"].as_array().unwrap();
     assert_eq!(servers.len(), 3, "{document:#}");
     assert!(
@@ -161,20 +104,20 @@ fn status_of_one_server_finds_the_whole_ensemble() {
     let (name, id) = (servers[follower]["server"].as_str().unwrap(), &servers[follower]["id"]);
     let number = usize::try_from(id.as_u64().unwrap()).unwrap() - 1;
     ensemble.kill(number);
-    let other = ensemble.clients[(number + 1) % 3].to_string();
-    let document = ensemble.until(&other, |document| document["ok"] == false);
+    let other = ensemble.address((number + 1) % 3).to_string();
+    let document = ensemble.until_status(&other, |document| document["ok"] == false);
     let expected = format!("{name}, server.{id}, does not answer (");
     assert!(problems(&document)[0].starts_with(&expected), "{document:#}");
     ensemble.run(number);
-    ensemble.until(&other, |document| document["ok"] == true);
+    ensemble.until_status(&other, |document| document["ok"] == true);
 
     // Kill all servers but one. The remaining server does not serve clients, and does not report its server list.
     for gone in (0..3).filter(|gone| *gone != number) {
         ensemble.kill(gone);
     }
-    let name = ensemble.clients[number].to_string();
+    let name = ensemble.address(number).to_string();
     let expected = format!("{name} does not serve clients: ");
-    let document = ensemble.until(&name, |document| {
+    let document = ensemble.until_status(&name, |document| {
         let first = problems(document).first().copied();
         first.is_some_and(|problem| problem.starts_with(&expected))
     });
@@ -184,10 +127,13 @@ fn status_of_one_server_finds_the_whole_ensemble() {
 
 #[test]
 fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
-    let ensemble = Ensemble::start(|_| String::new(), "4lw.commands.whitelist=srvr");
+    let ensemble = start(|line| match line {
+        "4lw.commands.whitelist=*" => "4lw.commands.whitelist=srvr",
+        _ => without_client(line),
+    });
     // `zebu status` cannot match servers to ensemble members here: they share a host, have no listed client ports, and
     // do not report their ids. All it can check is that the number of responding servers equals the number of members.
-    let document = ensemble.until(&ensemble.all(), |document| document["ok"] == true);
+    let document = ensemble.until_status(&ensemble.all(), |document| document["ok"] == true);
     assert_eq!(document["list"]["members"].as_array().unwrap().len(), 3, "{document:#}");
     let has_note = |document: &Value, words: &str| {
         let mut notes = document["notes"].as_array().unwrap().iter();
@@ -201,8 +147,8 @@ fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
         &document,
         "does not answer mntr, conf, hash: for a complete check write 4lw.commands.whitelist="
     ));
-    let two = format!("{},{}", ensemble.clients[0], ensemble.clients[1]);
-    let document = ensemble.until(&two, |document| document["ok"] == true);
+    let two = format!("{},{}", ensemble.address(0), ensemble.address(1));
+    let document = ensemble.until_status(&two, |document| document["ok"] == true);
     assert!(
         has_note(&document, "1 servers of the list were not queried"),
         "{document:#}"
@@ -211,11 +157,11 @@ fn list_is_read_from_its_node_if_only_srvr_is_allowed() {
 
 #[test]
 fn members_without_client_ports_are_notes_only() {
-    let ensemble = Ensemble::start(|_| String::new(), "4lw.commands.whitelist=*");
-    ensemble.until(&ensemble.all(), |document| document["ok"] == true);
-    for client in &ensemble.clients {
+    let ensemble = start(without_client);
+    ensemble.until_status(&ensemble.all(), |document| document["ok"] == true);
+    for client in ensemble.ensemble.clients() {
         // On a busy machine, the leader may change during the test, so repeat the query.
-        let document = ensemble.until(&client.to_string(), |document| document["ok"] == true);
+        let document = ensemble.until_status(&client.to_string(), |document| document["ok"] == true);
         assert_eq!(document["servers"].as_array().unwrap().len(), 1, "{document:#}");
         let notes = document["notes"].to_string();
         assert_eq!(
@@ -224,7 +170,7 @@ fn members_without_client_ports_are_notes_only() {
             "{notes}"
         );
     }
-    let output = status(&[&ensemble.clients[0].to_string()]);
+    let output = status(&[&ensemble.address(0).to_string()]);
     let table = String::from_utf8(output.stdout).unwrap();
     assert!(table.ends_with("all queried servers are well\n"), "{table}");
 }
@@ -261,32 +207,31 @@ fn unreachable_server_and_invalid_addresses_are_errors() {
 
 #[test]
 fn status_and_health_name_the_setting_for_a_server_with_another_history() {
-    let mut ensemble = Ensemble::start(|client| format!(":participant;{client}"), "4lw.commands.whitelist=*");
+    let mut ensemble = start(|line| line);
     let all = ensemble.all();
-    ensemble.until(&all, |document| document["ok"] == true);
-    shell(ensemble.clients[0], &["create", "/precious", "x"]);
+    ensemble.until_status(&all, |document| document["ok"] == true);
+    shell(ensemble.address(0), &["create", "/precious", "x"]);
     (0..3).for_each(|number| ensemble.kill(number));
     for number in [1, 2] {
-        fs::remove_dir_all(ensemble.folder(number).join("version-2")).unwrap();
+        fs::remove_dir_all(ensemble.data(number).join("version-2")).unwrap();
         ensemble.run(number);
     }
     let serving = |document: &Value| (1..3).all(|number| document["servers"][number]["epoch"].is_number());
-    ensemble.until(&all, serving);
-    shell(ensemble.clients[1], &["create", "/new", "x"]);
+    ensemble.until_status(&all, serving);
+    shell(ensemble.address(1), &["create", "/new", "x"]);
     ensemble.run(0);
     let setting = |document: &Value| {
         let mut words = problems(document).into_iter().flat_map(|problem| problem.split(' '));
         words.find(|word| word.starts_with("setAsideData=")).map(str::to_owned)
     };
-    let setting = setting(&ensemble.until(&all, |document| setting(document).is_some())).unwrap();
+    let setting = setting(&ensemble.until_status(&all, |document| setting(document).is_some())).unwrap();
     let mut health = Command::new(env!("CARGO_BIN_EXE_zebu"));
-    let health = health.args(["health", "ready", &ensemble.clients[0].to_string()]);
+    let health = health.args(["health", "ready", &ensemble.address(0).to_string()]);
     let health = health.output().unwrap();
     let text = String::from_utf8([health.stdout, health.stderr].concat()).unwrap();
     assert!(!health.status.success() && text.contains(&setting), "{text}");
     ensemble.kill(0);
-    let file = ensemble.folder(0).join("zoo.cfg");
-    fs::write(&file, format!("{}{setting}\n", fs::read_to_string(&file).unwrap())).unwrap();
+    ensemble.edit(0, |config| format!("{config}{setting}\n"));
     ensemble.run(0);
-    ensemble.until(&all, |document| document["ok"] == true);
+    ensemble.until_status(&all, |document| document["ok"] == true);
 }
