@@ -1,5 +1,5 @@
 //! Tests a server over real sockets. Each test ends as soon as the server responds, rather than sleeping for a fixed
-//! time.
+//! time. The tests write HTTP by hand, because they check framing, pipelining and the end of connections.
 
 #![allow(clippy::unwrap_used)]
 
