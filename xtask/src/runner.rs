@@ -21,7 +21,7 @@ pub struct Selection {
     /// Run only this step (can be repeated); see `cargo xtask steps`
     #[arg(long, value_name = "STEP")]
     pub only: Vec<String>,
-    /// Install nothing; a step whose requirements are missing fails and lists them
+    /// Do not install the requirements of the steps; a step that lacks some fails and lists them
     #[arg(long)]
     pub skip_install: bool,
     /// Let a step fail, instead of skipping it, if it needs something that cannot be installed; --only implies this
@@ -51,13 +51,18 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
             let needs: Vec<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
             let what = "what the steps need from outside";
             let progress = Progress::start_on(&screen, Printing::AtOnce, 1, total, "install", what);
-            launch::step(workspace, "install", &progress, |context| {
+            let mut lacks = None;
+            let report = launch::step(workspace, "install", &progress, |context| {
                 match install::install(context, &needs) {
-                    Err(error) if selection.may_skip() => context.announce(&format!("{error:#}")),
+                    Err(error) if selection.may_skip() => {
+                        context.announce(&format!("{error:#}"));
+                        lacks = Some("root on Debian and a network to install everything".to_owned());
+                    }
                     outcome => outcome?,
                 }
                 Ok(Tally::default())
-            })
+            });
+            StepReport { lacks, ..report }
         })
     });
     let mut reports = Vec::new();

@@ -155,7 +155,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "metrics",
         what: "Prometheus scrapes an ensemble, our alert rules and Java's fire, the dashboard has data; Telegraf reads mntr; the names are those of Java 3.9",
-        needs: &[Need::Prometheus, Need::Go],
+        needs: &[Need::Prometheus, Need::RecentGo],
         machine: Machine::Shared("waits for alerts, which are checked once a second"),
         run: metrics::run,
     },
@@ -190,7 +190,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "disk-faults",
         what: "a full or failing disk ends zebu with the documented exit code, and nothing acknowledged is lost",
-        needs: &[Need::CClient],
+        needs: &[Need::CCompiler],
         machine: Machine::Alone("fills the disk of servers under full load"),
         run: crash::faults::run,
     },

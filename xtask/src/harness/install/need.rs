@@ -28,8 +28,12 @@ pub enum Need {
     DebianZooKeeper,
     /// The C client library with its headers, and a C compiler.
     CClient,
+    /// A C compiler.
+    CCompiler,
     /// The Go toolchain.
     Go,
+    /// A Go toolchain that can build Telegraf, or can fetch one.
+    RecentGo,
     /// The `ss` tool, which lists sockets.
     Iproute2,
     /// Maven itself.
@@ -82,7 +86,9 @@ impl Need {
             Self::DebianZooKeeper => "Debian's ZooKeeper 3.8.0",
             Self::CClient => "ZooKeeper's C client and a C compiler",
             Self::SecureClients => "OpenSSL and Debian's source of the C client",
+            Self::CCompiler => "a C compiler",
             Self::Go => "Go",
+            Self::RecentGo => "Go 1.24",
             Self::Iproute2 => "iproute2",
             Self::Maven => "Maven",
             Self::MavenZooKeeper => "Java ZooKeeper 3.9 from Maven",
@@ -130,7 +136,14 @@ impl Need {
                     && answers("openssl", &["version"])
                     && downloads::c_library(workspace).exists()
             }
+            Self::CCompiler => answers("cc", &["--version"]),
             Self::Go => answers("go", &["version"]),
+            // In a module, Go refuses to work unless it is as recent as `go.mod` asks. Before 1.21 it has no such rule.
+            Self::RecentGo => succeeds(
+                Command::new("sh")
+                    .args(["-c", "test -n \"$(go env GOTOOLCHAIN)\" && go list -m"])
+                    .current_dir(workspace.interop_source("metrics").join("telegraf")),
+            ),
             Self::Iproute2 => answers("ss", &["--version"]),
             Self::Maven => answers("mvn", &["--version"]),
             Self::MavenZooKeeper => RELEASES_39
@@ -181,7 +194,8 @@ impl Need {
             ],
             Self::CClient => &["libzookeeper-mt-dev", "gcc", "libc6-dev"],
             Self::SecureClients => &["dpkg-dev", "libssl-dev", "openssl", "gcc", "libc6-dev"],
-            Self::Go => &["golang-go"],
+            Self::CCompiler => &["gcc", "libc6-dev"],
+            Self::Go | Self::RecentGo => &["golang-go"],
             Self::Iproute2 => &["iproute2"],
             Self::Strace => &["strace"],
             Self::Python => &["python3"],
