@@ -17,6 +17,7 @@ use zebu_proto::{WallMillis, Zxid};
 use crate::common::date;
 use crate::common::exit_codes::Failure;
 use crate::common::size::size;
+use crate::common::store::StoreAccess;
 use crate::common::text::one_line;
 
 /// How far the clock from which a time was read may be ahead of this machine's.
@@ -31,11 +32,13 @@ pub(crate) struct SourceOptions {
     /// The dataLogDir of that data directory, if it has one.
     #[arg(long, value_name = "DIR")]
     pub(crate) from_log_dir: Option<PathBuf>,
+    #[command(flatten)]
+    pub(crate) store: StoreAccess,
 }
 
 impl SourceOptions {
     pub(crate) fn open(&self) -> Result<Reading, Failure> {
-        Reading::open(&self.from, self.from_log_dir.as_deref())
+        Reading::open(&self.from, self.from_log_dir.as_deref(), &self.store)
     }
 }
 
@@ -97,6 +100,8 @@ pub(crate) struct Browse {
     from_log_dir: Option<PathBuf>,
     #[command(flatten)]
     moment: MomentOptions,
+    #[command(flatten)]
+    store: StoreAccess,
 }
 
 /// A tree, and its name in the prompt.
@@ -106,7 +111,7 @@ impl Browse {
     /// Loads the tree, and prints its moment on standard error. Returns `None` without `--from`.
     pub(crate) fn open(&self) -> Result<Option<Labelled>, Failure> {
         let Some(from) = &self.from else { return Ok(None) };
-        let loaded = Reading::open(from, self.from_log_dir.as_deref())?.load(&self.moment)?;
+        let loaded = Reading::open(from, self.from_log_dir.as_deref(), &self.store)?.load(&self.moment)?;
         if let Some(doubt) = &loaded.doubt {
             note(format_args!("warning: {doubt}"));
         }
@@ -123,11 +128,13 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    fn open(from: &str, log_dir: Option<&Path>) -> Result<Self, Failure> {
-        let source = Source::open(from, log_dir).map_err(failed)?;
-        if let Some(warning) = source.check_has_log().map_err(failed)? {
-            note(format_args!("warning: {warning}"));
-        }
+    fn open(from: &str, log_dir: Option<&Path>, store: &StoreAccess) -> Result<Self, Failure> {
+        let source = Source::open(from, log_dir, store.options()).map_err(failed)?;
+        Self::of(source)
+    }
+
+    pub(crate) fn of(source: Source) -> Result<Self, Failure> {
+        source.check_has_log().map_err(failed)?;
         let bar = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear);
         let (shown, bytes, records) = (bar.clone(), AtomicU64::new(0), AtomicU64::new(0));
         let add = |total: &AtomicU64, more| total.fetch_add(more, Ordering::Relaxed) + more;
@@ -142,15 +149,29 @@ impl Reading {
 
     /// Loads a tree, and prints the warnings.
     pub(crate) fn load(&self, options: &MomentOptions) -> Result<Loaded, Failure> {
-        let explain = |error: PastError| failed(format_args!("{error}{}", options.asked()));
+        self.conclude(self.source.load(options.moment()), options)
+    }
+
+    /// Like [`Reading::load`], but after damage takes the last good moment. Also returns the damage.
+    pub(crate) fn load_what_is_left(&self, options: &MomentOptions) -> Result<(Loaded, Option<String>), Failure> {
         let loaded = self.source.load(options.moment());
+        let damage = loaded
+            .as_ref()
+            .err()
+            .and_then(|error| Some((error.last_good()?, error.to_string())));
+        match damage {
+            Some((zxid, why)) => Ok((self.conclude(self.source.load(Moment::Zxid(zxid)), options)?, Some(why))),
+            None => Ok((self.conclude(loaded, options)?, None)),
+        }
+    }
+
+    fn conclude(&self, loaded: Result<Loaded, PastError>, options: &MomentOptions) -> Result<Loaded, Failure> {
+        let explain = |error: PastError| failed(format_args!("{error}{}", options.asked()));
         self.bar.finish_and_clear();
         let loaded = loaded.map_err(explain)?;
         let now_ms = Timestamp::now().as_millisecond().max(loaded.time.unwrap_or_default().0);
-        if options
-            .time
-            .is_some_and(|time| time.0 > now_ms.saturating_add(CLOCK_AHEAD_MS_MAX))
-        {
+        let is_future = |time: WallMillis| time.0 > now_ms.saturating_add(CLOCK_AHEAD_MS_MAX);
+        if options.time.is_some_and(is_future) && !self.source.knows_its_end() {
             return Err(explain(PastError::NotCovered(
                 "it is in the future; check the date and the time zone".into(),
             )));

@@ -19,6 +19,7 @@ use crate::common::exit_codes::Failure;
 use crate::common::log::Log;
 use crate::common::options::Defines;
 use crate::common::size::size;
+use crate::common::store::StoreWriting;
 
 const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
 
@@ -45,6 +46,9 @@ pub(crate) struct Options {
     /// How often to store a new snapshot while the data changes.
     #[arg(long, value_name = "DURATION", value_parser = period, default_value = "1h", requires = "follow")]
     snapshot_every: Duration,
+    /// Continue the backup although its servers have new addresses, or a new data directory.
+    #[arg(long)]
+    moved: bool,
     /// Serve /metrics for Prometheus at this address.
     #[arg(long, value_name = "HOST:PORT")]
     metrics: Option<String>,
@@ -53,6 +57,8 @@ pub(crate) struct Options {
     json: bool,
     #[command(flatten)]
     defines: Defines,
+    #[command(flatten)]
+    store: StoreWriting,
 }
 
 impl Options {
@@ -64,10 +70,11 @@ impl Options {
         }
         let save = Save {
             config: Arc::new(config),
-            target: target(&self.to)?,
+            target: target(&self.to, self.store.options())?,
             follows: self.follow,
             keep: self.keep.or(self.follow.then_some(KEEP_WHILE_FOLLOWING)),
             snapshot_every: self.snapshot_every,
+            has_moved: self.moved,
             stop: Arc::default(),
             metrics: Arc::default(),
         };

@@ -1,0 +1,130 @@
+//! `zebu restore`: all data into the directories of a server, or one subtree onto running servers.
+
+mod everything;
+mod subtree;
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+
+use clap::{ArgGroup, Args};
+use serde_json::{Value as Json, json};
+use zebu_backup::past::{Loaded, NewDirectory};
+use zebu_client::Servers;
+
+use self::subtree::SubtreeOptions;
+use super::printed;
+use crate::common::exit_codes::{self, Failure};
+use crate::common::options::{Defines, SessionOptions};
+use crate::common::source::{MomentOptions, Reading, SourceOptions, failed, note, parse_path, rfc_3339};
+
+/// Bring back earlier data: one subtree on running servers, or everything on stopped ones.
+///
+/// With --path, missing nodes are created with their data and ACLs while clients keep working. Nothing is deleted, and
+/// ephemeral nodes are left alone.
+///
+/// With --config, the data of that zebu or Java server is replaced, and the old data is moved aside. Stop all members
+/// first; the command prints the one for the others. With --data-dir, the data goes into a new directory. In both cases
+/// the old sessions are ended and the epoch is raised, so that running clients open new sessions.
+#[derive(Args)]
+#[command(group(ArgGroup::new("target").required(true).args(["config", "data_dir", "path"])))]
+#[command(after_help = exit_codes::help("Examples:
+  zebu restore --from /var/lib/zookeeper --time '10m ago' --path /app -s zk1:2181 --dry-run
+  zebu restore --from s3://backups/zk --zxid 0x1000000a3 --path /app -s zk1:2181 --overwrite
+  zebu restore --from /backup --time '2026-01-31 14:05' --config /etc/zookeeper/conf/zoo.cfg
+  zebu restore --from /backup --data-dir /srv/drill
+
+`zebu history` finds the moment, and `zebu shell --from` shows its tree.", &CODES))]
+pub(crate) struct Restore {
+    #[command(flatten)]
+    source: SourceOptions,
+    #[command(flatten)]
+    moment: MomentOptions,
+    /// Replace all data of the stopped server with this zoo.cfg, and keep its old data.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "SubtreeOptions"])]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    defines: Defines,
+    /// Restore everything into this directory. It must be missing or empty, apart from myid.
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Begin with this epoch. Needed if clients have already worked with an earlier restore from the same source.
+    #[arg(long, value_name = "N", conflicts_with = "path", value_parser = clap::value_parser!(u32).range(1..=i64::from(NewDirectory::EPOCH_MAX.0)))]
+    epoch: Option<u32>,
+    /// Restore this node and everything below it on running servers.
+    #[arg(long, value_parser = parse_path, requires = "servers")]
+    path: Option<String>,
+    /// The servers for --path. A chroot applies to the source as well.
+    #[arg(
+        short,
+        long = "server",
+        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
+        conflicts_with = "data_dir"
+    )]
+    servers: Option<String>,
+    #[command(flatten)]
+    subtree: SubtreeOptions,
+    /// Show what would be done, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Continue although the source cannot give the exact tree of that moment; after damage, with the last good one.
+    #[arg(long)]
+    inexact: bool,
+    /// Print one JSON document instead of text.
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    session: SessionOptions,
+}
+
+pub(crate) const CODES: [(u8, &str); 3] = [
+    (0, "the data was restored, or the dry run is complete"),
+    (
+        1,
+        "the moment cannot be loaded, the server is running, the directory is not empty, or a write failed",
+    ),
+    exit_codes::INVALID_ARGUMENTS,
+];
+
+impl Restore {
+    pub(super) fn run(&self) -> Result<(), Failure> {
+        match (&self.config, &self.data_dir, &self.path, &self.servers) {
+            (Some(config), ..) => self.restore_server(config),
+            _ if !self.defines.define.is_empty() => Err(Failure::of_arguments("-D needs --config".to_owned())),
+            (None, Some(dir), ..) => self.restore_directory(dir),
+            (None, None, Some(path), Some(servers)) => self.restore_subtree(path, &Servers::parse(servers)?),
+            _ => unreachable!("clap requires --config, --data-dir, or --path and --server"),
+        }
+    }
+
+    /// Loads the tree and announces its moment. Also returns the beginning of the JSON report.
+    fn load(&self, reading: &Reading) -> Result<(Loaded, Json), Failure> {
+        let (loaded, damage) = match self.inexact {
+            true => reading.load_what_is_left(&self.moment)?,
+            false => (reading.load(&self.moment)?, None),
+        };
+        let mut warnings: Vec<String> = loaded.warnings.iter().map(ToString::to_string).collect();
+        if let Some(damage) = damage {
+            note(format_args!("warning: {damage}"));
+            warnings.push(damage);
+        }
+        if let Some(doubt) = &loaded.doubt {
+            if !self.inexact && !self.moment.tolerates(doubt) {
+                return Err(failed(format_args!(
+                    "{doubt}. Nothing was changed. Choose another moment or source, or accept this tree with --inexact"
+                )));
+            }
+            note(format_args!("warning: {doubt}"));
+            warnings.push(doubt.to_string());
+        }
+        if !self.json {
+            printed(writeln!(io::stdout(), "Moment: {}", self.moment.describe(&loaded)))?;
+        }
+        let report = json!({
+            "zxid": loaded.tree.last_zxid().to_string(),
+            "time": loaded.time.or(loaded.last_written).map(rfc_3339),
+            "dryRun": self.dry_run,
+            "warnings": warnings,
+        });
+        Ok((loaded, report))
+    }
+}
