@@ -15,6 +15,7 @@ mod examples;
 mod local;
 mod log;
 mod manual;
+mod members;
 mod nodes;
 mod operators;
 mod past;
