@@ -65,7 +65,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let code = parse().map_or_else(refuse, run);
+    let code = parse().map_or_else(|error| refuse(&error), run);
     json::print_notes();
     code
 }
@@ -80,7 +80,7 @@ fn parse() -> Result<Command, clap::Error> {
 }
 
 /// Prints the help or the version, or why the arguments are invalid.
-fn refuse(error: clap::Error) -> ExitCode {
+fn refuse(error: &clap::Error) -> ExitCode {
     let words = Vec::from_iter(std::env::args_os().skip(1).take_while(|word| word != "--"));
     if !error.use_stderr() || !words.iter().any(|word| word == "--json") {
         error.exit();

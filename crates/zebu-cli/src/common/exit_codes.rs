@@ -55,7 +55,7 @@ impl From<ProtectionError> for Failure {
 /// Prints why a command has failed, and returns its exit code. That code is right even if nobody reads the message.
 pub(crate) fn fail(code: u8, why: impl Display) -> ExitCode {
     match json::is_requested() {
-        true => json::print_error(serde_json::json!({ "message": why.to_string() })),
+        true => json::print_error(&serde_json::json!({ "message": why.to_string() })),
         false => _ = writeln!(io::stderr(), "error: {}", visible_text(&why.to_string())),
     }
     ExitCode::from(code)

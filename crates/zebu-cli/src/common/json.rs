@@ -37,7 +37,7 @@ pub(crate) fn print_notes() {
 }
 
 /// Prints a failure on standard error, together with the notes so far.
-pub(crate) fn print_error(error: Value) {
+pub(crate) fn print_error(error: &Value) {
     print_with_notes(json!({ "error": error }));
 }
 

@@ -1,7 +1,6 @@
 //! The options that name a source and a moment.
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +15,8 @@ use zebu_proto::{WallMillis, Zxid};
 
 use crate::common::date;
 use crate::common::exit_codes::Failure;
+use crate::common::json;
+use crate::common::options::unless_json;
 use crate::common::size::size;
 use crate::common::store::StoreAccess;
 use crate::common::text::one_line;
@@ -135,7 +136,7 @@ impl Reading {
 
     pub(crate) fn of(source: Source) -> Result<Self, Failure> {
         source.check_has_log().map_err(failed)?;
-        let bar = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear);
+        let bar = unless_json(ProgressBar::new_spinner()).with_finish(ProgressFinish::AndClear);
         let (shown, bytes, records) = (bar.clone(), AtomicU64::new(0), AtomicU64::new(0));
         let add = |total: &AtomicU64, more| total.fetch_add(more, Ordering::Relaxed) + more;
         let source = source.with_progress(move |progress| {
@@ -209,9 +210,9 @@ pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
     valid.ok_or("expected the full path of a node, such as /app/config")
 }
 
-/// Prints a line on standard error. If that fails, there is nowhere to report it.
+/// Prints a line on standard error. See [`json::note`].
 pub(crate) fn note(text: impl Display) {
-    let _ = writeln!(io::stderr(), "{}", one_line(&text.to_string()));
+    json::note(one_line(&text.to_string()));
 }
 
 pub(crate) fn failed(error: impl Display) -> Failure {

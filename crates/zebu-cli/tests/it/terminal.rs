@@ -15,7 +15,7 @@ pub(crate) struct Terminal {
 }
 
 impl Terminal {
-    pub(crate) fn new(server: impl ToString) -> Self {
+    pub(crate) fn new(server: impl std::fmt::Display) -> Self {
         let (dir, server) = (tempfile::tempdir().unwrap(), server.to_string());
         Self { dir, server }
     }

@@ -7,6 +7,7 @@ use zebu_backup::verify::{self, Findings};
 
 use super::{failed, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
+use crate::common::json::escaped;
 use crate::common::options::progress;
 use crate::common::size::size;
 use crate::common::store::StoreAccess;
@@ -87,9 +88,9 @@ impl Options {
                     "hasSnapshot": part.has_snapshot(),
                 })
             });
-            print(
+            print(escaped(
                 json!({ "restorable": of(RESTORABLE), "gaps": of(GAP), "parts": Value::from_iter(parts), "damaged": damage, "verified": verified }),
-            )?;
+            ))?;
         } else {
             for Row { kind, from, to } in rows {
                 print(format_args!(

@@ -15,7 +15,6 @@ use zebu_proto::Zxid;
 
 use crate::common::date;
 use crate::common::exit_codes::{self, Codes, Failure, INVALID_ARGUMENTS};
-use crate::common::text::visible_text;
 
 pub(crate) const CODES: &Codes = &[
     (0, "the backup is saved, or has no damage; gaps are no damage"),
@@ -56,10 +55,10 @@ impl Command {
             Self::Backup(Action::List(options)) => options.list(),
             Self::Backup(Action::Verify(options)) => options.verify(),
         };
-        let Err(failure) = result else { return ExitCode::SUCCESS };
-        // The exit code remains if standard error is closed.
-        let _ = writeln!(io::stderr(), "error: {}", visible_text(&failure.text));
-        failure.code.into()
+        result.map_or_else(
+            |failure| exit_codes::fail(failure.code, failure.text),
+            |()| ExitCode::SUCCESS,
+        )
     }
 }
 

@@ -6,18 +6,18 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
-use jiff::SpanRelativeTo;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::flag;
 use tracing::level_filters::LevelFilter;
 use zebu_backup::archive::Part;
 use zebu_backup::save::{Metrics, Save};
-use zebu_server::config::Config;
+use zebu_server::config::{Config, LogFormat};
 
 use super::{failed, help, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
+use crate::common::json::escaped;
 use crate::common::log::Log;
-use crate::common::options::Defines;
+use crate::common::options::{Defines, duration_with_unit, unless_json};
 use crate::common::size::size;
 use crate::common::store::StoreWriting;
 
@@ -68,6 +68,9 @@ impl Options {
         if !self.follow && std::env::var_os("RUST_LOG").is_none() {
             config.log.level = Some(LevelFilter::WARN);
         }
+        if self.json {
+            config.log.format = LogFormat::Json;
+        }
         let save = Save {
             config: Arc::new(config),
             target: target(&self.to, self.store.options())?,
@@ -88,7 +91,7 @@ impl Options {
             let mut result = moment_json(part.until_ms, part.last.zxid);
             result["bytes"] = part.bytes().into();
             result["part"] = part.name.into();
-            print(result)
+            print(escaped(result))
         } else if self.follow {
             print(format_args!("the backup in {} ends at {saved}", save.target))
         } else {
@@ -128,23 +131,14 @@ fn show_progress(metrics: &Metrics, ended: &mpsc::Receiver<()>) {
         if std::mem::replace(&mut shown, (read, written)) == (read, written) {
             bar = None;
         } else {
-            bar.get_or_insert_with(ProgressBar::new_spinner).set_message(format!(
-                "read {}, stored {}",
-                size(read),
-                size(written)
-            ));
+            bar.get_or_insert_with(|| unless_json(ProgressBar::new_spinner()))
+                .set_message(format!("read {}, stored {}", size(read), size(written)));
         }
     }
 }
 
 /// Parses a duration that may have days. The unit is required: `--keep 7` must not remove all but seven seconds.
 fn period(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text
-        .parse()
-        .and_then(|span: jiff::Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let duration = parsed
-        .ok()
-        .filter(|duration| duration.as_secs() > 0)
-        .map(|duration| duration.unsigned_abs());
+    let duration = duration_with_unit(text).ok().filter(|duration| duration.as_secs() > 0);
     duration.ok_or("expected a duration such as 90s, 15m, 12h, 7d or 4w")
 }

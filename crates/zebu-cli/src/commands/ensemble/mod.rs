@@ -63,6 +63,6 @@ pub(crate) fn fail(failure: &Failure) -> ExitCode {
     if !json::is_requested() {
         return exit_codes::fail(failure.code, printable(&failure.text));
     }
-    json::print_error(failure.text.as_str().into());
+    json::print_error(&failure.text.as_str().into());
     failure.code.into()
 }

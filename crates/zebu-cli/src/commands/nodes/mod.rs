@@ -108,7 +108,7 @@ impl From<io::Error> for Fault {
 }
 
 impl Fault {
-    fn at(path: impl ToString, error: ClientError) -> Self {
+    fn at(path: impl std::fmt::Display, error: ClientError) -> Self {
         Self::Node(path.to_string(), error, String::new())
     }
 
@@ -147,7 +147,7 @@ impl Fault {
             return exit_codes::fail(1, message);
         }
         let code = error.code().map(|code| format!("{code:?}"));
-        json::print_error(json!({ "code": code, "path": path, "message": message }));
+        json::print_error(&json!({ "code": code, "path": path, "message": message }));
         ExitCode::FAILURE
     }
 }

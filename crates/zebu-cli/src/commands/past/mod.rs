@@ -6,10 +6,9 @@ pub(crate) mod restore;
 use std::io;
 use std::process::ExitCode;
 
-use serde_json::json;
-
-use crate::common::exit_codes::Failure;
-use crate::common::source::{failed, note};
+use crate::common::exit_codes::{Failure, fail};
+use crate::common::source::failed;
+use crate::common::text::one_line;
 
 /// Commands that go back in time.
 #[derive(clap::Subcommand)]
@@ -21,16 +20,14 @@ pub(crate) enum Command {
 impl Command {
     /// Runs the command.
     pub(crate) fn run(self) -> ExitCode {
-        let (result, is_json) = match self {
-            Self::History(history) => (history.run(), history.json),
-            Self::Restore(restore) => (restore.run(), restore.json),
+        let result = match self {
+            Self::History(history) => history.run(),
+            Self::Restore(restore) => restore.run(),
         };
-        let Err(failure) = result else { return ExitCode::SUCCESS };
-        match is_json {
-            true => note(json!({ "error": { "message": failure.text } })),
-            false => note(format_args!("error: {}", failure.text)),
-        }
-        ExitCode::from(failure.code)
+        result.map_or_else(
+            |failure| fail(failure.code, one_line(&failure.text)),
+            |()| ExitCode::SUCCESS,
+        )
     }
 }
 

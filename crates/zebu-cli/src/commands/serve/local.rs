@@ -368,7 +368,7 @@ fn is_stopped(stop: &Receiver<()>) -> bool {
     stop.recv_timeout(LOOK_EVERY) != Err(RecvTimeoutError::Timeout)
 }
 
-fn failed(path: &Path, error: io::Error) -> Failure {
+fn failed(path: &Path, error: impl Display) -> Failure {
     Failure::of_server(format!("{}: {error}", path.display()))
 }
 

@@ -90,7 +90,7 @@ fn too_large(room: u64) -> String {
     )
 }
 
-fn reason(why: impl ToString) -> String {
+fn reason(why: impl std::fmt::Display) -> String {
     why.to_string().chars().take(REASON_CHARS_MAX).collect()
 }
 

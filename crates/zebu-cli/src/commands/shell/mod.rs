@@ -248,7 +248,7 @@ fn output() -> Box<dyn Write> {
 /// Prints an error to standard error. If printing fails, only the exit code reports the error.
 fn report(error: &ShellError, format: Format) {
     if format == Format::Json {
-        return crate::common::json::print_error(json::error_value(error)["error"].take());
+        return crate::common::json::print_error(&json::error_value(error)["error"]);
     }
     let stderr = io::stderr();
     let _ = if stderr.is_terminal() {

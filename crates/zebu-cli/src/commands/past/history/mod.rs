@@ -8,7 +8,6 @@ use std::ops::ControlFlow;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
-use indicatif::ProgressDrawTarget;
 use serde_json::{Value as Json, json};
 use zebu_backup::past::{Change, ChangeKind, Listed, Query, Warning};
 use zebu_proto::{AclList, Owner, Value, WallMillis, Zxid};
@@ -18,6 +17,7 @@ use super::printed;
 use crate::common::acl::letters;
 use crate::common::date;
 use crate::common::exit_codes::{self, Failure};
+use crate::common::json::escaped;
 use crate::common::source::{SourceOptions, failed, local, note, parse_path, rfc_3339};
 use crate::common::text::one_line;
 
@@ -53,7 +53,7 @@ pub(crate) struct History {
     full: bool,
     /// Print one JSON document, with whole values.
     #[arg(long)]
-    pub(super) json: bool,
+    json: bool,
 }
 
 pub(crate) const CODES: [(u8, &str); 3] = [
@@ -76,10 +76,6 @@ impl History {
         let is_terminal = io::stdout().is_terminal();
         let mut out = BufWriter::new(io::stdout().lock());
         let mut seen = Seen::default();
-        if self.json && is_terminal {
-            // The document's lines end late, so the progress would be drawn into them.
-            reading.bar.set_draw_target(ProgressDrawTarget::hidden());
-        }
         if self.json {
             printed(write!(out, "{{\"changes\":["))?;
         }
@@ -124,7 +120,7 @@ impl History {
                         out,
                         "{}\n{}",
                         if seen.changes == 0 { "" } else { "," },
-                        document(&change)
+                        escaped(document(&change))
                     )?,
                     false => writeln!(out, "{}", one_line(&self.line(&change)))?,
                 }
@@ -156,7 +152,7 @@ impl History {
                 seen.start
                     .map(|(zxid, time)| json!({ "zxid": zxid.to_string(), "time": rfc_3339(time) }))
             );
-            let warnings: Json = seen.warnings.iter().map(ToString::to_string).collect();
+            let warnings = escaped(Json::from_iter(seen.warnings.iter().map(ToString::to_string)));
             let undo = json!(advice.first().map(|undo| undo.zxid.to_string()));
             let entry = |undo: &Undo| json!({ "zxid": undo.zxid.to_string(), "nodes": undo.nodes });
             let further: Json = advice.iter().skip(1).map(entry).collect();

@@ -12,6 +12,8 @@ use zebu_tree::Tree;
 
 use super::{Restore, printed};
 use crate::common::exit_codes::Failure;
+use crate::common::json::escaped;
+use crate::common::options::unless_json;
 use crate::common::size::size;
 use crate::common::source::{Reading, failed};
 use crate::common::text::one_line;
@@ -150,7 +152,7 @@ impl Restore {
         if self.dry_run {
             return Ok(());
         }
-        let bar = ProgressBar::new_spinner();
+        let bar = unless_json(ProgressBar::new_spinner());
         let written = write(&|bytes| {
             bar.inc(bytes);
             bar.set_message(format!("writing: {}", size(bar.position())));
@@ -169,7 +171,7 @@ impl Restore {
             report["removedEphemerals"] = json!(restored.ephemerals);
             report["epoch"] = json!(restored.zxid.epoch().0);
             report["newZxid"] = json!(restored.zxid.to_string());
-            return printed(writeln!(io::stdout(), "{report}"));
+            return printed(writeln!(io::stdout(), "{}", escaped(report)));
         }
         let summary = format!(
             "{} {nodes} nodes into {dir}. Sessions ended: {}. Ephemeral nodes removed: {}.",

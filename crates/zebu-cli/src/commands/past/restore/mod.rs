@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use clap::{ArgGroup, Args};
 use serde_json::{Value as Json, json};
 use zebu_backup::past::{Loaded, NewDirectory};
-use zebu_client::Servers;
 
 use self::subtree::SubtreeOptions;
 use super::printed;
 use crate::common::exit_codes::{self, Failure};
 use crate::common::options::{Defines, SessionOptions};
+use crate::common::servers::ServerOption;
 use crate::common::source::{MomentOptions, Reading, SourceOptions, failed, note, parse_path, rfc_3339};
 
 /// Bring back earlier data: one subtree on running servers, or everything on stopped ones.
@@ -26,6 +26,7 @@ use crate::common::source::{MomentOptions, Reading, SourceOptions, failed, note,
 /// first; the command prints the one for the others. With --data-dir, the data goes into a new directory. In both cases
 /// the old sessions are ended and the epoch is raised, so that running clients open new sessions.
 #[derive(Args)]
+#[command(mut_arg("servers", |arg| arg.help("The servers for --path [default: the variable ZEBU_SERVER]")))]
 #[command(group(ArgGroup::new("target").required(true).args(["config", "data_dir", "path"])))]
 #[command(after_help = exit_codes::help("Examples:
   zebu restore --from /var/lib/zookeeper --time '10m ago' --path /app -s zk1:2181 --dry-run
@@ -45,22 +46,16 @@ pub(crate) struct Restore {
     #[command(flatten)]
     defines: Defines,
     /// Restore everything into this directory. It must be missing or empty, apart from myid.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", conflicts_with = "servers")]
     data_dir: Option<PathBuf>,
     /// Begin with this epoch. Needed if clients have already worked with an earlier restore from the same source.
     #[arg(long, value_name = "N", conflicts_with = "path", value_parser = clap::value_parser!(u32).range(1..=i64::from(NewDirectory::EPOCH_MAX.0)))]
     epoch: Option<u32>,
-    /// Restore this node and everything below it on running servers.
-    #[arg(long, value_parser = parse_path, requires = "servers")]
+    /// Restore this node and everything below it on running servers. Their chroot applies to the source as well.
+    #[arg(long, value_parser = parse_path)]
     path: Option<String>,
-    /// The servers for --path. A chroot applies to the source as well.
-    #[arg(
-        short,
-        long = "server",
-        value_name = "HOST:PORT[,HOST:PORT...][/CHROOT]",
-        conflicts_with = "data_dir"
-    )]
-    servers: Option<String>,
+    #[command(flatten)]
+    server: ServerOption,
     #[command(flatten)]
     subtree: SubtreeOptions,
     /// Show what would be done, and change nothing.
@@ -71,7 +66,7 @@ pub(crate) struct Restore {
     inexact: bool,
     /// Print one JSON document instead of text.
     #[arg(long)]
-    pub(super) json: bool,
+    json: bool,
     #[command(flatten)]
     session: SessionOptions,
 }
@@ -87,12 +82,19 @@ pub(crate) const CODES: [(u8, &str); 3] = [
 
 impl Restore {
     pub(super) fn run(&self) -> Result<(), Failure> {
-        match (&self.config, &self.data_dir, &self.path, &self.servers) {
+        match (
+            &self.config,
+            &self.data_dir,
+            &self.path,
+            self.server.named(&self.session.protection),
+        ) {
             (Some(config), ..) => self.restore_server(config),
             _ if !self.defines.define.is_empty() => Err(Failure::of_arguments("-D needs --config".to_owned())),
             (None, Some(dir), ..) => self.restore_directory(dir),
-            (None, None, Some(path), Some(servers)) => self.restore_subtree(path, &Servers::parse(servers)?),
-            _ => unreachable!("clap requires --config, --data-dir, or --path and --server"),
+            (None, None, Some(path), Some(servers)) => self.restore_subtree(path, &servers.parse()?),
+            _ => Err(Failure::of_arguments(
+                "--path needs --server, or the variable ZEBU_SERVER".to_owned(),
+            )),
         }
     }
 

@@ -11,6 +11,7 @@ use zebu_proto::ErrorCode;
 
 use super::{Restore, printed};
 use crate::common::exit_codes::Failure;
+use crate::common::json::escaped;
 use crate::common::options::progress;
 use crate::common::rises::{self, Counters, first_few};
 use crate::common::source::{failed, note, parse_path};
@@ -48,7 +49,7 @@ impl Restore {
         }
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match self.json {
-            true => writeln!(out, "{}", with_plan(report, &plan)),
+            true => writeln!(out, "{}", escaped(with_plan(report, &plan))),
             false => self.print_plan(&plan, &mut out),
         };
         printed(result.and_then(|()| out.flush()))?;
