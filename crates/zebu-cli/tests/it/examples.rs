@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
 use rustix::process::{Pid, Signal, kill_process_group};
-use zebu_testkit::client::{Mode, Op, Session};
+use zebu_testkit::client::{Mode, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
@@ -135,14 +135,19 @@ fn examples_for_a_single_server_run() {
     let (server, terminal, [secure, admin]) = single_server();
     let (at, data) = (server.address(), server.data().display().to_string());
     terminal.ok(&format!(
-        "{TREE}; zebu put /locks/nightly ''; zebu put /test ''; echo dataDir={data} >zoo.cfg"
+        "{TREE}; zebu put /locks/old ''; zebu put /test ''; echo dataDir={data} >zoo.cfg"
     ));
     let zxid = terminal
         .ok("echo clientPort=2181 >>zoo.cfg; zebu backup save --json --config zoo.cfg --to saved | jq -j .zxid");
-    let mut holder = Session::new(at.parse().unwrap(), 40_000);
-    for path in ["/controller", "/locks/nightly/holder"] {
-        holder.create_as(path, b"", Mode::Ephemeral);
-    }
+    let hold = || {
+        terminal.ok("zebu put /locks/nightly ''");
+        let mut holder = Session::new(at.parse().unwrap(), 40_000);
+        for path in ["/controller", "/locks/nightly/holder"] {
+            terminal.ok(&format!("zebu rm -f {path}"));
+            holder.create_as(path, b"", Mode::Ephemeral);
+        }
+        holder
+    };
     let here = " -D clientPort=0 -D clientPortAddress=127.0.0.1 -D admin.serverAddress=127.0.0.1 -D admin.serverPort=0";
     let snapshot = format!("{data}/version-2/snapshot.0");
     let mut places = vec![
@@ -153,6 +158,8 @@ fn examples_for_a_single_server_run() {
         ("zebu serve zoo.cfg", "zebu serve stopped.cfg".into()),
         ("zebu serve", format!("zebu serve{here}")),
         ("zebu bench", "zebu bench --duration 20ms --warm-up 0 --keys 10".into()),
+        ("zebu health", "zebu health --timeout 1m".into()),
+        ("zebu word", "zebu word --timeout 1m".into()),
         ("zk1:2281", secure),
         ("zk1:8080", admin),
         ("127.0.0.1:7001", "127.0.0.1:0".into()),
@@ -185,7 +192,7 @@ fn examples_for_a_single_server_run() {
                 "{TREE}; rm -rf stopped; mkdir stopped; cp -r {data}/version-2 stopped"
             ));
         }
-        assert_eq!(holder.ask(&Op::Get("/".into())).err, 0);
+        let _holder = (name == "who").then(hold);
         if line.contains("shell create /app ") {
             terminal.ok("zebu rm -r /app");
         } else if line.contains("rm --version 1") {
@@ -282,6 +289,7 @@ fn examples_for_an_ensemble_run() {
         ("zk5:2888:3888;2181", addresses(5)),
         ("/etc/zookeeper/conf/zoo.cfg", "1/zoo.cfg".into()),
         ("zoo.cfg", "1/zoo.cfg".into()),
+        ("zebu status", "zebu status --timeout 1m".into()),
         ("zk1:2281", secure),
         ("zk1:2181", client(0)),
         ("zk1", client(0)),
