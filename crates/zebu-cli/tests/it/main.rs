@@ -16,6 +16,7 @@ mod examples;
 mod local;
 mod log;
 mod manual;
+mod members;
 mod nodes;
 mod operators;
 mod past;

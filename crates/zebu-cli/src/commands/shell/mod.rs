@@ -119,6 +119,12 @@ pub(crate) struct Shell {
 
 impl Shell {
     pub(crate) fn run(mut self) -> ExitCode {
+        // Other commands take --json at the end, and no command of the shell has such an option.
+        let may_be_option = !self.zkcli && !self.command.iter().any(|word| word == "--");
+        if self.command.pop_if(|word| may_be_option && word == "--json").is_some() {
+            self.json = true;
+            crate::common::json::request();
+        }
         let format = match (self.json, self.zkcli) {
             (true, _) => Format::Json,
             (false, true) => Format::ZkCli,
@@ -242,7 +248,7 @@ fn output() -> Box<dyn Write> {
 /// Prints an error to standard error. If printing fails, only the exit code reports the error.
 fn report(error: &ShellError, format: Format) {
     if format == Format::Json {
-        return crate::common::json::print_error(json::error_value(error)["error"].take());
+        return crate::common::json::print_error(&json::error_value(error)["error"]);
     }
     let stderr = io::stderr();
     let _ = if stderr.is_terminal() {
