@@ -55,11 +55,11 @@ pub(crate) fn run() -> Result<(), Failed> {
         "    {refusals:?} refusals; witness: {} requests, slowest {:?}; server: {} MiB before, {} MiB at most",
         report.requests,
         report.slowest,
-        before.now >> 20,
-        memory.peak >> 20
+        before.resident_kib >> 10,
+        memory.peak_kib >> 10
     );
     assert!(!report.is_disturbed(), "the witness waited {:?}", report.slowest);
-    assert!(memory.peak < LIMIT_BYTES.min(before.now + GROWTH_BYTES_MAX));
+    assert!(memory.peak_kib << 10 < LIMIT_BYTES.min((before.resident_kib << 10) + GROWTH_BYTES_MAX));
     target.stop();
     Ok(())
 }

@@ -194,7 +194,7 @@ pub(super) static ZEBU: &[Metric] = &[
     row(
         "zebu_near_limit_ratio",
         Share,
-        "For each of these, its size or number divided by the limit. The path is empty if the collector may not see it",
+        "For each of `zebu_near_limits`, its size or number divided by the limit. The path is empty if the collector may not see it",
         Source::GaugeByPath(near_limits),
     ),
     Metric {
