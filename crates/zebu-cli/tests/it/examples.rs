@@ -189,7 +189,7 @@ fn examples_for_a_single_server_run() {
     for (name, line) in examples(|name| !needs_an_ensemble(name)) {
         if std::mem::replace(&mut page, name.clone()) != name {
             terminal.ok(&format!(
-                "{TREE}; rm -rf stopped; mkdir stopped; cp -r {data}/version-2 stopped"
+                "{TREE}; rm -rf stopped; mkdir stopped; echo 1 >stopped/myid; cp -r {data}/version-2 stopped"
             ));
         }
         let _holder = (name == "who").then(hold);
