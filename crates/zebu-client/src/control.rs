@@ -86,6 +86,9 @@ pub struct State {
     /// The list of servers, if the caller may see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<String>,
+    /// The ids in that list, which every caller may see. Earlier releases do not tell.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member_ids: Option<Vec<i64>>,
 }
 
 /// Begins or ends a drain. Servers refuse unknown fields, so that a misspelt `undo` drains nothing.

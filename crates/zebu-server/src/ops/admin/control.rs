@@ -197,7 +197,9 @@ async fn describe<T: ToString>(
 
 fn state(shared: &Shared, ids: &[Id]) -> Json {
     let mut state = maintenance::state(shared);
-    state.members = may_see_settings(shared, ids).then(|| shared.ensemble.membership.read().config.to_string());
+    let list = shared.ensemble.membership.read().config.clone();
+    state.members = may_see_settings(shared, ids).then(|| list.to_string());
+    state.member_ids = Some(list.members.keys().map(|sid| sid.0).collect());
     Json::Object(fields_of(&state))
 }
 

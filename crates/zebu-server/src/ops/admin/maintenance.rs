@@ -123,6 +123,7 @@ pub(super) fn state(shared: &Shared) -> State {
         clients_lost: Some(lost),
         checked: None,
         members: None,
+        member_ids: None,
     }
 }
 
