@@ -13,7 +13,7 @@ pub(crate) struct Prepare {
     from: PathBuf,
     /// Folder for the results.
     to: PathBuf,
-    /// Make the login in FROM/superuser (super:PASSWORD) the superuser.
+    /// Make the login in FROM/superuser (super:PASSWORD) the superuser. Without that file, draw a password.
     #[arg(long)]
     superuser: bool,
     /// A JAAS section that accepts these users, with the passwords in FROM/SECTION.
@@ -33,7 +33,10 @@ impl Prepare {
     pub(super) fn run(&self) -> Result<(), Box<dyn Error>> {
         let mut config = self.read("zoo.cfg")?.into_bytes();
         if self.superuser {
-            let login = self.read("superuser")?;
+            let login = match self.from.join("superuser").exists() {
+                true => self.read("superuser")?,
+                false => random_login()?,
+            };
             if login.strip_prefix("super:").is_none_or(str::is_empty) {
                 return Err("the key superuser of the secret must have the form super:PASSWORD".into());
             }
@@ -79,7 +82,14 @@ impl Prepare {
     }
 }
 
-fn at<T>(path: &Path, access: impl FnOnce(&Path) -> std::io::Result<T>) -> Result<T, String> {
+/// Returns a login that only this pod's server accepts.
+fn random_login() -> Result<String, String> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers for the superuser's password: {error}"))?;
+    Ok(format!("super:{:032x}", u128::from_be_bytes(bytes)))
+}
+
+pub(super) fn at<T>(path: &Path, access: impl FnOnce(&Path) -> std::io::Result<T>) -> Result<T, String> {
     access(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 

@@ -2,7 +2,6 @@
 //! tools that render the chart without a cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::error::Error;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
@@ -13,11 +12,10 @@ use clap::{Args, Parser};
 use zebu_client::{Client, Servers};
 use zebu_proto::acl::{Acl, Perms};
 use zebu_proto::quorum::QuorumConfig;
-use zebu_tree::CONFIG;
 
+use super::Result;
+use super::release::committed_list;
 use crate::common::options::SessionOptions;
-
-type Result<T> = std::result::Result<T, Box<dyn Error>>;
 
 /// Time for new pods to get their volumes, start and copy the data.
 const START_MAX: Duration = Duration::from_secs(600);
@@ -150,9 +148,7 @@ impl Job {
 }
 
 fn members(client: &Client) -> Result<BTreeSet<i64>> {
-    client.sync(CONFIG)?;
-    let list = QuorumConfig::from_bytes(&client.data(CONFIG, false)?.0.unwrap_or_default())?;
-    Ok(list.members.keys().map(|sid| sid.0).collect())
+    Ok(committed_list(client)?.members.keys().map(|sid| sid.0).collect())
 }
 
 /// A new pod starts with the list of the release. That is safe only if each majority of this list overlaps with each

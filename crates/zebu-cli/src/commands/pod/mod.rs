@@ -1,7 +1,11 @@
 //! `zebu pod`: the steps of the Helm chart for which other charts use a shell, which the small image lacks.
 
+mod cluster;
+mod enter;
 mod files;
 mod jobs;
+mod membership;
+mod release;
 
 use std::process::ExitCode;
 
@@ -9,11 +13,19 @@ use clap::Subcommand;
 
 use crate::common::exit_codes::fail;
 
+type Result<T> = std::result::Result<T, Box<dyn std::error::Error>>;
+
 /// Steps that the Helm chart runs in its pods.
 #[derive(Subcommand)]
 pub(crate) enum Pod {
     /// Write zoo.cfg and jaas.conf from the chart's configuration and its secrets.
     Prepare(files::Prepare),
+    /// Before the server starts: choose the list of members with which that is safe.
+    Enter(enter::Enter),
+    /// Beside the server: make it a member, and remove members whose pods have gone for good.
+    Attend(membership::Attend),
+    /// Before the server stops: remove it from the members if its pod will not come back.
+    Leave(membership::Leave),
     /// Before an upgrade: refuse an unsafe change of the members, and remove the member that leaves.
     Shrink(jobs::Job),
     /// After an upgrade: add the member that joins.
@@ -26,6 +38,9 @@ impl Pod {
     pub(crate) fn run(&self) -> ExitCode {
         let result = match self {
             Self::Prepare(prepare) => prepare.run(),
+            Self::Enter(enter) => enter.run(),
+            Self::Attend(attend) => attend.run(),
+            Self::Leave(leave) => leave.run(),
             Self::Shrink(job) => job.shrink(),
             Self::Grow(job) => job.grow(),
             Self::Protect(job) => job.protect(),

@@ -1,0 +1,377 @@
+//! Chooses the list of members with which a pod's server starts.
+//!
+//! `kubectl apply` changes the ConfigMap and the number of pods at once, and by any amount. If servers started with the
+//! ConfigMap's list, two new pods would be a quorum of three beside the old server, and the last pod of three would lead
+//! alone while the other two still serve. So the list of the ensemble counts, and that of the release only founds it.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use zebu_client::control::{GetState, State};
+use zebu_client::ensemble::{Ask, CallError, in_parallel};
+use zebu_client::{Connector, Server};
+use zebu_proto::quorum::{Member, QuorumConfig};
+use zebu_proto::{Sid, properties};
+
+use super::Result;
+use super::files::at;
+use super::release::{Ids, Notes, Release, committed_list, ids_of, lines, listed};
+use crate::common::protection::ProtectionOptions;
+
+/// Where a server whose `zoo.cfg` is read-only keeps the committed list, and the proposed one.
+const KEPT: &str = "zoo.cfg.dynamic.kept";
+const NEXT: &str = "zoo.cfg.dynamic.next";
+/// The list of the previous start.
+const ENTERED: &str = "zebu.entered";
+const ANSWER_MS: u32 = 2000;
+
+#[derive(Args)]
+pub(crate) struct Enter {
+    /// zoo.cfg of the release.
+    release: PathBuf,
+    /// zoo.cfg of the server, whose server.N lines are replaced.
+    config: PathBuf,
+    /// Name of this pod.
+    #[arg(long)]
+    pod: String,
+    /// The server's dataDir.
+    #[arg(long, value_name = "FOLDER")]
+    data: PathBuf,
+    /// Client port of the other pods.
+    #[arg(long)]
+    port: u16,
+    /// The members change by restarts, not by reconfig.
+    #[arg(long)]
+    fixed: bool,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+/// What a pod knows about the members.
+#[derive(Default)]
+struct Known {
+    /// The list of a server that serves clients.
+    serving: Option<Ids>,
+    /// The list of the first pod, with or without a leader. Other pods may have a list that only lets them join.
+    of_first: Option<Ids>,
+    kept: Option<Kept>,
+    entered: Option<Ids>,
+    has_data: bool,
+}
+
+/// The committed list on the volume.
+struct Kept {
+    list: QuorumConfig,
+    /// The list is in force while `zoo.cfg` has these servers.
+    replaced: QuorumConfig,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Start {
+    /// With the committed list on the volume.
+    Kept,
+    With(Ids),
+    Wait(&'static str),
+}
+
+const NO_ANSWER: &str =
+    "neither the ensemble nor its first pod answers, and without them this server could begin a second history";
+const TOO_LARGE: &str =
+    "without reconfig, replicaCount can change only by one at a time; set it back, and take single steps";
+
+impl Enter {
+    pub(super) fn run(&self) -> Result<()> {
+        let ask = self.protection.ask(ANSWER_MS).map_err(|error| error.to_string())?;
+        let mut notes = Notes::default();
+        loop {
+            let release = Release::read(&self.release)?;
+            let own = release.id_of(&self.pod)?;
+            let mut known = stored(&self.data)?;
+            self.ask_others(&ask, &release, own, &mut known);
+            let start = match self.fixed {
+                true => known.start_fixed(&release, own),
+                false => known.start(&release, own),
+            };
+            let list = match (start, known.kept) {
+                (Start::Kept, Some(kept)) => {
+                    notes.say(format!("the volume has the members {}", lines(&kept.list).join(", ")));
+                    kept.replaced
+                }
+                (Start::With(ids), _) => {
+                    if self.fixed && ids != release.ids {
+                        notes.say(TOO_LARGE.to_owned());
+                    }
+                    let list = release.list(&ids);
+                    notes.say(format!("starting with the members {}", lines(&list).join(", ")));
+                    at(&self.data, |data| replace_stored(data, &list))?;
+                    list
+                }
+                (Start::Wait(reason), _) => {
+                    notes.say(format!("waiting: {reason}"));
+                    thread::sleep(Duration::from_secs(1));
+                    continue;
+                }
+                (Start::Kept, None) => unreachable!("only a list that was read is chosen"),
+            };
+            return write_list(&self.config, &list);
+        }
+    }
+
+    fn ask_others(&self, ask: &Ask, release: &Release, own: Sid, known: &mut Known) {
+        let others = release.ids.iter().copied().filter(|sid| *sid != own);
+        let answers = in_parallel(others, |sid| {
+            let server = Server::new(&release.host(sid), self.port);
+            (sid, members_at(ask, server, sid))
+        });
+        for (sid, answer) in answers {
+            let Some((ids, is_serving)) = answer else { continue };
+            if sid == release.first {
+                known.of_first = Some(ids.clone());
+            }
+            if is_serving {
+                known.serving.get_or_insert(ids);
+            }
+        }
+    }
+}
+
+/// Returns the members that a server knows, and whether it serves clients.
+fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<(Ids, bool)> {
+    match ask.call(&server, &GetState) {
+        // DNS may still have an address that belongs to another pod now.
+        Ok(state) if state.id != Some(sid.0) => None,
+        Ok(State {
+            member_ids: Some(ids),
+            mode,
+            ..
+        }) => {
+            let is_serving = ["leader", "follower", "observer"].contains(&&*mode);
+            Some((ids.into_iter().map(Sid).collect(), is_serving))
+        }
+        Err(CallError::Silent(_)) => None,
+        // Java and earlier releases tell only in a session.
+        Ok(_) | Err(_) => {
+            let config = ask.session(vec![server], ask.within, 1 << 20);
+            let client = Connector { config, digest: None }.connect(|_| {}).ok()?;
+            let list = committed_list(&client);
+            client.close();
+            Some((ids_of(&list.ok()?), true)).filter(|(ids, _)| !ids.is_empty())
+        }
+    }
+}
+
+impl Known {
+    /// A server that joins starts with the members and itself, so it cannot have a quorum without them.
+    fn start(&self, release: &Release, own: Sid) -> Start {
+        let beside = |ids: &Ids| Start::With(ids.iter().copied().chain([own]).collect());
+        if let Some(ids) = self.serving.as_ref().filter(|ids| !ids.contains(&own)) {
+            return beside(ids);
+        }
+        if let Some(kept) = &self.kept
+            && let Some(entry) = kept.list.members.get(&own)
+        {
+            let expected = Member {
+                role: entry.role,
+                ..release.member(own)
+            };
+            // A volume that was restored under another name must not call the ensemble from which it came.
+            return match *entry == expected {
+                true => Start::Kept,
+                false => Start::With(ids_of(&kept.list)),
+            };
+        }
+        if let Some(ids) = self.serving.as_ref().or(self.of_first.as_ref()) {
+            return beside(ids);
+        }
+        match &self.entered {
+            _ if self.kept.is_some() => Start::Wait(NO_ANSWER),
+            Some(ids) if own == release.first && self.has_data => beside(ids),
+            _ if self.may_trust(release, own) => beside(&release.ids),
+            _ => Start::Wait(NO_ANSWER),
+        }
+    }
+
+    /// Lists that differ by one member have no two majorities apart.
+    fn start_fixed(&self, release: &Release, own: Sid) -> Start {
+        let kept = self.kept.as_ref().map(|kept| ids_of(&kept.list));
+        let entered = self.entered.as_ref().filter(|_| self.has_data);
+        let told = self.serving.as_ref().or(self.of_first.as_ref());
+        let ids = match told.or(kept.as_ref()).or(entered) {
+            Some(ids) if ids.symmetric_difference(&release.ids).count() > 1 => ids,
+            Some(_) => &release.ids,
+            None if self.may_trust(release, own) => &release.ids,
+            None => return Start::Wait(NO_ANSWER),
+        };
+        match ids.contains(&own) {
+            true => Start::With(ids.clone()),
+            false => Start::Wait(TOO_LARGE),
+        }
+    }
+
+    /// The first pod founds the ensemble. A volume from another chart has always started with the list of its release.
+    fn may_trust(&self, release: &Release, own: Sid) -> bool {
+        own == release.first || (self.has_data && self.entered.is_none())
+    }
+}
+
+fn stored(data: &Path) -> Result<Known> {
+    let read = |name| {
+        at(&data.join(name), |path| match fs::read_to_string(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+            result => result.map(Some),
+        })
+    };
+    let invalid = |name, error| format!("{}: {error}", data.join(name).display());
+    let kept = read(KEPT)?.map(|text| parse_kept(&text)).transpose();
+    let entered = read(ENTERED)?.map(|text| listed(&text)).transpose();
+    Ok(Known {
+        kept: kept.map_err(|error| invalid(KEPT, error))?,
+        entered: entered.map_err(|error| invalid(ENTERED, error))?.as_ref().map(ids_of),
+        has_data: fs::read_dir(data.join("version-2")).is_ok_and(|mut files| files.next().is_some()),
+        ..Known::default()
+    })
+}
+
+fn parse_kept(text: &str) -> Result<Kept> {
+    let list = listed(text)?;
+    let pairs = properties::parse(text).unwrap_or_default();
+    let replaced = pairs.iter().rfind(|pair| pair.key == "replaced");
+    let replaced = listed(&replaced.ok_or("the key `replaced` is missing")?.value)?;
+    Ok(Kept { list, replaced })
+}
+
+/// Notes the list before the older ones go, so that no crash leaves a volume that seems to come from another chart.
+fn replace_stored(data: &Path, list: &QuorumConfig) -> io::Result<()> {
+    fs::create_dir_all(data)?;
+    let temporary = data.join(format!("{ENTERED}.tmp"));
+    let mut file = File::create(&temporary)?;
+    file.write_all(lines(list).join("\n").as_bytes())?;
+    file.sync_all()?;
+    fs::rename(temporary, data.join(ENTERED))?;
+    File::open(data)?.sync_all()?;
+    for older in [NEXT, KEPT].map(|name| data.join(name)) {
+        if older.exists() {
+            fs::remove_file(older)?;
+        }
+    }
+    File::open(data)?.sync_all()
+}
+
+fn write_list(file: &Path, list: &QuorumConfig) -> Result<()> {
+    let before = at(file, |path| fs::read(path))?;
+    let mut config = properties::without(&before, |key| key.starts_with("server."))
+        .map_err(|bad| format!("{}: line {} has an invalid escape", file.display(), bad.line))?;
+    for (sid, member) in &list.members {
+        properties::add(&mut config, &format!("server.{sid}"), &member.to_string());
+    }
+    Ok(at(file, |path| fs::write(path, &config))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use zebu_server::Config;
+    use zebu_server::config::SystemProperties;
+
+    use super::*;
+
+    fn ids(count: i64) -> Ids {
+        (1..=count).map(Sid).collect()
+    }
+
+    fn release_in(namespace: &str, count: i64) -> Release {
+        let line = |sid: Sid| format!("server.{sid}=zk-{}.{namespace}:2888:3888\n", sid.0 - 1);
+        Release::parse(&ids(count).into_iter().map(line).collect::<String>()).unwrap()
+    }
+
+    fn release(count: i64) -> Release {
+        release_in("here", count)
+    }
+
+    /// The volume of a server that has seen this many members committed.
+    fn volume(count: i64) -> Known {
+        let list = release(count).list(&ids(count));
+        Known {
+            kept: Some(Kept {
+                replaced: list.clone(),
+                list,
+            }),
+            entered: Some(ids(count)),
+            has_data: true,
+            ..Known::default()
+        }
+    }
+
+    #[test]
+    fn only_the_first_pod_founds_an_ensemble() {
+        let mut known = Known::default();
+        assert_eq!(known.start(&release(3), Sid(1)), Start::With(ids(3)));
+        assert_eq!(known.start(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
+        assert_eq!(known.start_fixed(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
+        known.of_first = Some(ids(3));
+        assert_eq!(known.start(&release(3), Sid(2)), Start::With(ids(3)));
+    }
+
+    #[test]
+    fn new_and_returning_pods_have_no_quorum_without_the_members() {
+        for mut known in [Known::default(), volume(1), volume(2), volume(3)] {
+            known.serving = Some(ids(1));
+            assert_eq!(known.start(&release(3), Sid(3)), Start::With([Sid(1), Sid(3)].into()));
+            assert_eq!(known.start_fixed(&release(3), Sid(3)), Start::Wait(TOO_LARGE));
+        }
+        assert_eq!(volume(2).start(&release(3), Sid(3)), Start::Wait(NO_ANSWER));
+        let interrupted_joiner = Known {
+            kept: None,
+            ..volume(2)
+        };
+        assert_eq!(interrupted_joiner.start(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
+    }
+
+    #[test]
+    fn member_that_restarts_during_a_change_keeps_the_committed_list() {
+        assert_eq!(volume(3).start(&release(1), Sid(1)), Start::Kept);
+        assert_eq!(volume(1).start(&release(3), Sid(1)), Start::Kept);
+        assert_eq!(volume(3).start_fixed(&release(1), Sid(1)), Start::With(ids(3)));
+        assert_eq!(volume(3).start_fixed(&release(2), Sid(1)), Start::With(ids(2)));
+    }
+
+    #[test]
+    fn volumes_from_elsewhere_start_with_the_addresses_of_this_release() {
+        assert_eq!(volume(3).start(&release_in("restored", 1), Sid(1)), Start::With(ids(3)));
+        let of_another_chart = Known {
+            has_data: true,
+            ..Known::default()
+        };
+        assert_eq!(of_another_chart.start(&release(3), Sid(3)), Start::With(ids(3)));
+    }
+
+    #[test]
+    fn server_uses_the_kept_list_until_it_is_replaced() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, file) = (folder.path(), folder.path().join("zoo.cfg"));
+        let text = |count| lines(&release(count).list(&ids(count))).join("\n");
+        let settings = "tickTime=2000\ninitLimit=5\nsyncLimit=2\nclientPort=2181\nstandaloneEnabled=false\nownId=1";
+        fs::write(&file, format!("{settings}\ndataDir={}\n{}", data.display(), text(5))).unwrap();
+        let mut kept = format!("{}\nversion=100000007", text(3)).into_bytes();
+        properties::add(&mut kept, "replaced", &text(1));
+        fs::write(data.join(KEPT), kept).unwrap();
+        let in_force = || {
+            ids_of(
+                &Config::load(Some(&file), &SystemProperties::default())
+                    .unwrap()
+                    .0
+                    .ensemble
+                    .membership,
+            )
+        };
+
+        let replaced = stored(data).unwrap().kept.unwrap().replaced;
+        write_list(&file, &replaced).unwrap();
+        assert_eq!(in_force(), ids(3));
+        replace_stored(data, &replaced).unwrap();
+        assert_eq!((in_force(), stored(data).unwrap().entered), (ids(1), Some(ids(1))));
+    }
+}

@@ -1,0 +1,255 @@
+//! Lets pods change the members themselves, where no hook of Helm runs.
+//!
+//! A pod talks only to its own server, so each may have another password for the superuser. Each change is one `reconfig`
+//! of one member, with the version of the list that it was made from. The leader refuses a list without a quorum.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use signal_hook::consts::SIGTERM;
+use zebu_client::control::{GetState, MoveLeader, State, WithAuth};
+use zebu_client::ensemble::Ask;
+use zebu_client::{Client, Connector, Server};
+use zebu_proto::quorum::QuorumConfig;
+use zebu_proto::{Secret, Sid};
+
+use super::release::{Ids, Notes, Release, committed_list, lines};
+use super::{Result, cluster};
+use crate::common::options::AuthOptions;
+use crate::common::protection::ProtectionOptions;
+
+const ANSWER_MS: u32 = 10_000;
+const PAUSE: Duration = Duration::from_secs(1);
+/// Time for leaving, in which another member may have to restart. The pod's grace period allows for it.
+const LEAVE_MAX: Duration = Duration::from_secs(120);
+/// Time after which a pod stops without knowing whether it will come back.
+const UNANSWERED_MAX: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub(crate) struct Attend {
+    #[command(flatten)]
+    options: Options,
+}
+
+#[derive(Args)]
+pub(crate) struct Leave {
+    #[command(flatten)]
+    options: Options,
+    /// The command that runs afterwards.
+    #[arg(last = true, required = true, help_heading = None)]
+    then: Vec<String>,
+}
+
+#[derive(Args)]
+struct Options {
+    /// zoo.cfg of the release.
+    release: PathBuf,
+    /// Client port of this pod's server.
+    #[arg(long)]
+    port: u16,
+    /// Folder with token, ca.crt and namespace of the service account.
+    #[arg(long, value_name = "FOLDER")]
+    account: PathBuf,
+    #[command(flatten)]
+    auth: AuthOptions,
+    #[command(flatten)]
+    protection: ProtectionOptions,
+}
+
+impl Attend {
+    /// Runs until the pod stops.
+    pub(super) fn run(&self) -> Result<()> {
+        // The first process of a container ignores signals for which it has no handler.
+        signal_hook::flag::register_conditional_shutdown(SIGTERM, 0, Arc::new(AtomicBool::new(true)))?;
+        let (server, mut notes) = (OwnServer::new(&self.options)?, Notes::default());
+        if let Err(error) = self.options.replicas() {
+            notes.say(format!(
+                "do not lower replicaCount, because no pod can tell that it must leave: {error}"
+            ));
+        }
+        let mut was_member = false;
+        loop {
+            match self.step(&server, &mut was_member) {
+                Ok(Some(done)) => notes.say(done),
+                Ok(None) => thread::sleep(4 * PAUSE),
+                Err(error) => notes.say(format!("waiting: {error}")),
+            }
+            thread::sleep(PAUSE);
+        }
+    }
+
+    /// Makes one change if any is due, and describes it.
+    fn step(&self, server: &OwnServer, was_member: &mut bool) -> Result<Option<String>> {
+        let release = Release::read(&self.options.release)?;
+        let (own, members, state) = server.state()?;
+        if state.mode == "looking" {
+            return Err("the server has no leader".into());
+        }
+        if !members.contains(&own) {
+            // A pod that has just started is wanted. One that was removed may be about to stop.
+            if *was_member && is_surplus(&release, self.options.replicas()?, own) {
+                return Ok(None);
+            }
+            server.change(|list| {
+                list.members.entry(own).or_insert(release.member(own));
+            })?;
+            return Ok(Some(format!("server {own} has joined the members")));
+        }
+        *was_member = true;
+        let absent = members
+            .difference(&release.ids)
+            .filter(|sid| **sid != own && !state.peers.contains(&sid.0));
+        let Some(last) = absent.max().copied() else {
+            return Ok(None);
+        };
+        if !is_surplus(&release, self.options.replicas()?, last) {
+            return Ok(None);
+        }
+        // A member at another address was added by hand.
+        let is_removed = server.change(|list| {
+            list.members
+                .retain(|sid, member| *sid != last || member.addresses != release.member(last).addresses);
+        })?;
+        Ok(is_removed.then(|| format!("server {last} has no pod, and was removed from the members")))
+    }
+}
+
+impl Leave {
+    pub(super) fn run(&self) -> Result<()> {
+        let left = self.leave();
+        let status = Command::new(&self.then[0]).args(&self.then[1..]).status();
+        let status = status.map_err(|error| format!("{}: {error}", self.then[0]));
+        left?;
+        match status?.success() {
+            true => Ok(()),
+            false => Err(format!("{} has failed", self.then[0]).into()),
+        }
+    }
+
+    fn leave(&self) -> Result<()> {
+        let (server, release) = (OwnServer::new(&self.options)?, Release::read(&self.options.release)?);
+        let (own, ..) = within(UNANSWERED_MAX, || server.state())?;
+        if own == release.first {
+            return Ok(());
+        }
+        let replicas = within(UNANSWERED_MAX, || self.options.replicas()).map_err(|error| {
+            format!("server {own} stays a member, as it is unknown whether its pod comes back: {error}")
+        })?;
+        if !is_surplus(&release, replicas, own) {
+            return Ok(());
+        }
+        let mut may_hand_over = true;
+        let attempt = || {
+            let (_, members, state) = server.state()?;
+            if !members.contains(&own) {
+                return Ok(());
+            }
+            // A leader that removes itself would make its followers close their clients' connections.
+            if state.leader == Some(own.0) && std::mem::take(&mut may_hand_over) {
+                server.hand_over(release.first)?;
+                return Err("the leadership is moving".into());
+            }
+            server.change(|list| drop(list.members.remove(&own))).map(drop)
+        };
+        Ok(within(LEAVE_MAX, attempt).map_err(|error| {
+            format!("server {own} is still a member; if the others have no quorum, raise replicaCount again: {error}")
+        })?)
+    }
+}
+
+/// Returns whether the StatefulSet has shrunk below this server. With no pods at all, the ensemble only rests.
+fn is_surplus(release: &Release, replicas: i64, sid: Sid) -> bool {
+    replicas > 0 && release.ordinal(sid) >= replicas
+}
+
+fn within<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let since = Instant::now();
+    loop {
+        match attempt() {
+            Err(_) if since.elapsed() < limit => thread::sleep(PAUSE),
+            result => return result,
+        }
+    }
+}
+
+impl Options {
+    fn replicas(&self) -> Result<i64> {
+        cluster::replicas(&self.account, &Release::read(&self.release)?.name)
+    }
+}
+
+struct OwnServer {
+    ask: Ask,
+    address: Server,
+    login: Option<Secret>,
+}
+
+impl OwnServer {
+    fn new(options: &Options) -> Result<Self> {
+        Ok(Self {
+            ask: options.protection.ask(ANSWER_MS).map_err(|error| error.to_string())?,
+            address: Server::new("127.0.0.1", options.port),
+            login: options.auth.digest().map_err(|failure| failure.text)?,
+        })
+    }
+
+    /// Returns the server's id, the members that it knows, and the rest of its state.
+    fn state(&self) -> Result<(Sid, Ids, State)> {
+        let state = self.ask.call(&self.address, &GetState);
+        let state = state.map_err(|error| format!("{}: {error}", self.address))?;
+        let (own, members) = state
+            .id
+            .zip(state.member_ids.as_ref())
+            .ok_or("the server has no ensemble")?;
+        Ok((Sid(own), members.iter().copied().map(Sid).collect(), state))
+    }
+
+    fn hand_over(&self, to: Sid) -> Result<()> {
+        let request = WithAuth {
+            auth: self.login.as_ref().map(Secret::reveal),
+            request: &MoveLeader { to: Some(to.0) },
+        };
+        Ok(self.ask.call_with_login(&self.address, &request).map(drop)?)
+    }
+
+    /// Edits the committed list. Returns whether that has changed it.
+    fn change(&self, edit: impl FnOnce(&mut QuorumConfig)) -> Result<bool> {
+        let config = self.ask.session(vec![self.address.clone()], self.ask.within, 1 << 20);
+        let digest = self.login.clone();
+        let client = Connector { config, digest }.connect(|_| {})?;
+        let result = reconfigure(&client, edit);
+        client.close();
+        result
+    }
+}
+
+fn reconfigure(client: &Client, edit: impl FnOnce(&mut QuorumConfig)) -> Result<bool> {
+    let before = committed_list(client)?;
+    let mut list = before.clone();
+    edit(&mut list);
+    if list == before {
+        return Ok(false);
+    }
+    if before.is_hierarchical() {
+        return Err("the list has groups or weights; change it with zebu shell reconfig -members".into());
+    }
+    client.reconfig(None, None, Some(&lines(&list).join(",")), before.version.0)?;
+    Ok(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_servers_beyond_a_running_stateful_set_leave() {
+        let release = Release::parse("server.11=zk-0.zk:2888:3888").unwrap();
+        let surplus = |replicas| Vec::from_iter((10..=13).filter(|id| is_surplus(&release, replicas, Sid(*id))));
+        assert_eq!([surplus(0), surplus(1), surplus(3)], [vec![], vec![12, 13], vec![]]);
+    }
+}
