@@ -1,8 +1,12 @@
-# The values have the names that Bitnami's ZooKeeper chart gives them. Unknown values are refused.
+# The values have the names that Bitnami's ZooKeeper chart gives them. Unknown values are refused. In a subchart,
+# they pass unless they look misspelt or may protect the ensemble.
 # Labels, annotations, and the parts that go into the pod as they are may contain templates.
 
-# Servers. Three survive one failure, five survive two. Change it by one in each upgrade.
+# Servers. Three survive one failure, five survive two. With jobs, change it by one in each upgrade.
 replicaCount: 1
+# Who changes the members: Helm's `jobs`, or the `pods` themselves, which may then read the scale of their StatefulSet.
+# If it is empty: jobs if Helm sees the cluster, and pods under `helm template`.
+membership: ""
 
 # Either of zebu's images.
 image:
@@ -69,7 +73,7 @@ auth:
     learnerPassword: ""
     # Keys: quorum-server-password and quorum-learner-password.
     existingSecret: ""
-  # The administrator that drains pods and changes the members. Its password is generated.
+  # The administrator that drains pods and changes the members. Its password is generated, by Helm or by each pod.
   superuser:
     # A secret with super:PASSWORD under the key superuser.
     existingSecret: ""
@@ -120,7 +124,7 @@ containerPorts:
   tls: 3181
   follower: 2888
   election: 3888
-  # Open only inside the pod: use kubectl port-forward.
+  # Open only inside the pod, unless a probe needs it: use kubectl port-forward.
   adminServer: 8080
   metrics: 9141
 

@@ -1,10 +1,12 @@
 """A Helm release in the test's cluster, and a client that keeps writing to it."""
 
+import concurrent.futures
 import contextlib
 import itertools
 import json
 import os
 import random
+import socket
 import threading
 import time
 import urllib.request
@@ -15,6 +17,18 @@ from kazoo.handlers.threading import SequentialThreadingHandler
 from tools import CHART, HELM, SCRATCH, ZEBU, run, session, until
 
 NAME = "zk-zookeeper"
+
+
+def _values(image="small", **values):
+    image = {"registry": "localhost", "repository": image, "tag": "test", "pullPolicy": "Never"}
+    return json.dumps({"replicaCount": 3, "resourcesPreset": "none", "image": image, **values})
+
+
+def _ask(pod, line):
+    with contextlib.suppress(OSError, KeyError), socket.create_connection((pod["status"]["podIP"], 2181), 1) as connection:
+        connection.sendall(line.encode())
+        return connection.makefile().read()
+    return ""
 
 
 class Release:
@@ -43,19 +57,63 @@ class Release:
         run(HELM, "-n", self.namespace, *arguments, "--wait", "--timeout=10m", **options)
         self.kubectl("rollout", "status", f"statefulset/{NAME}", "--timeout=10m")
 
-    def upgrade(self, chart=CHART, image="small", **values):
-        image = {"registry": "localhost", "repository": image, "tag": "test", "pullPolicy": "Never"}
-        values = {"replicaCount": 3, "resourcesPreset": "none", "image": image, **values}
-        self.helm("upgrade", "--install", "zk", chart, "-f-", input=json.dumps(values))
+    def upgrade(self, chart=CHART, **values):
+        self.helm("upgrade", "--install", "zk", chart, "-f-", input=_values(**values))
+
+    def render(self, chart=CHART, **values):
+        """Returns the manifests as a tool for GitOps gets them: without a look at the cluster."""
+        return run(HELM, "template", "-n", self.namespace, "zk", chart, "-f-", input=_values(**values))
+
+    def apply_rendered(self, **values):
+        self.kubectl("apply", "--validate=false", "-f-", input=self.render(**values))
+
+    def settle(self, count):
+        """Waits until there are this many pods, all of them up to date, and each knows them all as voters."""
+        self.kubectl("rollout", "status", f"statefulset/{NAME}", "--timeout=10m")
+        until(f"{count} pods are left", lambda: len(self.pods()) == count)
+        expected = list(range(1, count + 1))
+        until(f"{count} members", lambda: [state["member_ids"] for state in self.states()] == [expected] * count)
+        self.serving(count)
+
+    def pods(self):
+        url = f"http://127.0.0.1:8001/api/v1/namespaces/{self.namespace}/pods?labelSelector=app.kubernetes.io/component=zookeeper"
+        with urllib.request.urlopen(url) as response:
+            return json.load(response)["items"]
+
+    def states(self):
+        """Returns what the servers say about themselves, also those that are not ready or are stopping."""
+        answers = (_ask(pod, 'zebu{"command":"state"}\n') for pod in self.pods())
+        return [json.loads(answer) for answer in answers if answer.startswith("{")]
+
+    @contextlib.contextmanager
+    def one_leader(self):
+        """Fails if two servers lead at once during the block."""
+        rounds, done = [], threading.Event()
+
+        def leaders():
+            return {state["id"] for state in self.states() if state["mode"] == "leader"}
+
+        def watch():
+            # The servers are asked in turn, so a handover can show two leaders in one round, but not in the next.
+            while not done.wait(0.2):
+                found = leaders()
+                rounds.append(found & leaders() if len(found) > 1 else found)
+
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            watcher = pool.submit(watch)
+            try:
+                yield
+            finally:
+                done.set()
+        watcher.result()
+        print(f"measured: the leaders were counted {len(rounds)} times")
+        assert max(map(len, rounds)) == 1
 
     def ready(self):
         """Returns the addresses to which the service would send clients, by pod."""
-        url = f"http://127.0.0.1:8001/api/v1/namespaces/{self.namespace}/pods?labelSelector=app.kubernetes.io/component=zookeeper"
-        with urllib.request.urlopen(url) as response:
-            pods = json.load(response)["items"]
         return {
             pod["metadata"]["name"]: f"{pod['status']['podIP']}:2181"
-            for pod in pods
+            for pod in self.pods()
             if "deletionTimestamp" not in pod["metadata"]
             and any((one["type"], one["status"]) == ("Ready", "True") for one in pod["status"].get("conditions", []))
         }

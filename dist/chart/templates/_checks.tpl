@@ -1,5 +1,6 @@
-{{/* Stops at values that cannot be carried out. The schema refuses those that are unknown. */}}
+{{/* Stops at values that cannot be carried out. */}}
 {{- define "zebu.checkValues" -}}
+{{- include "zebu.checkKeys" . }}
 {{- $values := .Values }}
 {{- if or (regexMatch "bitnami.*/zookeeper$" $values.image.repository) (contains "-debian-" (toString $values.image.tag)) }}
   {{- fail "image: this is Bitnami's image. Set image.registry, image.repository and image.tag to an image of zebu" }}
@@ -16,7 +17,8 @@
   {{- fail "extraVolumeMounts: configuration in /opt/bitnami is not read, and may protect the ensemble. Move it to `config` and `auth`" }}
 {{- end }}
 {{- range list "customStartupProbe" "customReadinessProbe" "customLivenessProbe" "lifecycleHooks" }}
-  {{- if regexMatch `/opt/bitnami|\b(curl|openssl|java)\b` (toJson (get $values .)) }}
+  {{- $text := hasSuffix "Probe" . | ternary (include "zebu.customProbe" (list $ . "live")) (toJson (get $values .)) }}
+  {{- if regexMatch `/opt/bitnami|\b(openssl|java)\b` $text }}
     {{- fail (printf "%s uses programs of Bitnami's image. Remove it: the chart has its own" .) }}
   {{- end }}
 {{- end }}
@@ -59,7 +61,11 @@
     {{- fail (printf "replicaCount: take over the release with replicaCount=%d first, then change it by one in each upgrade" $from) }}
   {{- end }}
   {{- $steps := seq $from $to | splitList " " | rest }}
-  {{- if gt (len $steps) 1 }}
+  {{- $podsAttend := contains "/etc/zebu/account" (toJson $live.spec.template) }}
+  {{- if eq $podsAttend (empty (include "zebu.podsAttend" $root)) }}
+    {{- fail (printf "replicaCount: keep it at %d in the upgrade that changes `membership`" $from) }}
+  {{- end }}
+  {{- if and (gt (len $steps) 1) (not $podsAttend) }}
     {{- fail (printf "replicaCount: going from %d to %d at once can lose writes. Run helm upgrade --wait with replicaCount=%s" $from $to (join ", then " $steps)) }}
   {{- end }}
   {{- $status := $live.status }}

@@ -17,6 +17,12 @@
 {{- end }}
 {{- if get $all "admin.enableServer" }}{{ $all = merge $all (dict "admin.serverAddress" "0.0.0.0") }}{{ end }}
 {{- range $key, $value := .Values.config }}{{ $_ := set $all $key $value }}{{ end }}
+{{- /* YAML reads yes and no as booleans. These settings know only the words, and take any other for their default. */}}
+{{- range $key, $value := $all }}
+  {{- if and (kindIs "bool" $value) (has (trimPrefix "zookeeper." $key) (list "skipACL" "forceSync" "leaderServes")) }}
+    {{- $_ := set $all $key (ternary "yes" "no" $value) }}
+  {{- end }}
+{{- end }}
 {{- toJson $all }}
 {{- end }}
 
@@ -34,9 +40,10 @@
 {{ if or (include "zebu.definesSuperuser" .) (.Values.auth.superuser).existingSecret }}true{{ end }}
 {{- end }}
 
-{{/* Not empty if jobs change the members with reconfig, which skipACL would open to every client. */}}
+{{/* Not empty if the members change with reconfig, which skipACL would open to every client. */}}
 {{- define "zebu.reconfigures" -}}
-{{- $isOff := regexMatch `skipACL|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom|reconfigEnabled\W+false` (include "zebu.chosenText" .) }}
+{{- $text := regexReplaceAll `skipACL\W+no\b` (include "zebu.chosenText" .) "" }}
+{{- $isOff := regexMatch `skipACL|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom|reconfigEnabled\W+false` $text }}
 {{- if and (include "zebu.hasSuperuser" .) (not $isOff) (not .Values.zooServers) }}true{{ end }}
 {{- end }}
 
@@ -94,7 +101,8 @@ clientPort: {{ $values.containerPorts.client }}
 {{- if $values.service.disableBaseClientPort }}
 clientPortAddress: 127.0.0.1
 {{- end }}
-{{- range $key, $value := dict "admin.serverAddress" "127.0.0.1" "admin.serverPort" $values.containerPorts.adminServer "console.nodes" "local" }}
+{{- $adminAddress := empty (include "zebu.probesAdminPort" .) | ternary "127.0.0.1" "0.0.0.0" }}
+{{- range $key, $value := dict "admin.serverAddress" $adminAddress "admin.serverPort" $values.containerPorts.adminServer "console.nodes" "local" }}
 {{- if not (contains $key $chosen) }}
 {{ $key }}: {{ $value | default 8080 }}
 {{- end }}
@@ -102,7 +110,7 @@ clientPortAddress: 127.0.0.1
 4lw.commands.whitelist: {{ quote $values.fourlwCommandsWhitelist }}
 autopurge.snapRetainCount: {{ $values.autopurge.snapRetainCount }}
 autopurge.purgeInterval: {{ $values.autopurge.purgeInterval }}
-log.level: {{ lower $values.logLevel | replace "all" "trace" | replace "fatal" "error" | quote }}
+log.level: {{ $values.logLevel | default "off" | lower | replace "all" "trace" | replace "fatal" "error" | quote }}
 quorumListenOnAllIPs: {{ $values.listenOnAllIPs }}
 standaloneEnabled: false
 reconfigEnabled: {{ include "zebu.reconfigures" . | default false }}

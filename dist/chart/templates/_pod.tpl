@@ -47,8 +47,12 @@ command: [zebu]
 {{- end }}
 {{- end }}
 
+{{/* The variables ZOO_* have become settings. The server must not read them a second time, as those of an image. */}}
 {{- define "zebu.env" -}}
-{{- $all := include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray | default list }}
+{{- $all := list }}
+{{- range include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray }}
+  {{- if not (hasPrefix "ZOO_" .name) }}{{ $all = append $all . }}{{ end }}
+{{- end }}
 {{- with .Values.jvmFlags }}{{ $all = prepend $all (dict "name" "JVMFLAGS" "value" .) }}{{ end }}
 {{- toJson $all }}
 {{- end }}
@@ -95,8 +99,6 @@ tls-{{ $side }}-passwords: {{ include "zebu.secretName" (list $root $tls.passwor
 {{- end }}
 
 {{- define "zebu.mounts" -}}
-- {name: zebu-chart, mountPath: /etc/zebu/chart}
-- {name: zebu-conf, mountPath: /conf}
 - {name: empty-dir, mountPath: /tmp}
 {{- range $name, $_ := include "zebu.tlsSecrets" (list . "client" "quorum") | fromYaml }}
 - {name: {{ $name }}, mountPath: /etc/zebu/{{ $name }}}
@@ -115,6 +117,10 @@ tls-{{ $side }}-passwords: {{ include "zebu.secretName" (list $root $tls.passwor
       - secret:
           name: {{ include "zebu.secretName" (list . ($auth.superuser).existingSecret "superuser") }}
           items: [{key: superuser, path: superuser}]
+          {{- /* Without the secret, each pod draws a password of its own. */}}
+          {{- if and (not ($auth.superuser).existingSecret) (eq (include "zebu.membership" .) "pods") }}
+          optional: true
+          {{- end }}
       {{- end }}
       {{- if $auth.client.enabled }}
       - secret:
@@ -158,4 +164,30 @@ nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerm
 nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {{ $term }}}]}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* (dict "root" $), with step, arguments, secrets, account, and isEarly if the secrets may be missing. */}}
+{{- define "zebu.jobPod" -}}
+metadata:
+  labels: {{ include "zebu.labels" (list .root "job" .root.Values.podLabels) }}
+  annotations: {{ include "zebu.merge" (list .root .root.Values.jobAnnotations) }}
+spec:
+  {{- include "zebu.pod" .root | nindent 2 }}
+  serviceAccountName: {{ .account }}
+  restartPolicy: Never
+  containers:
+    - name: {{ .step }}
+      {{- include "zebu.container" .root | nindent 6 }}
+      args: {{- toYaml .arguments | nindent 8 }}
+      resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
+      volumeMounts:
+        - {name: chart, mountPath: /etc/zebu/chart}
+        {{- range $folder, $_ := .secrets }}
+        - {name: {{ $folder }}, mountPath: /etc/zebu/{{ $folder }}}
+        {{- end }}
+  volumes:
+    - {name: chart, configMap: {name: {{ include "zebu.fullname" .root }}-config, optional: true}}
+    {{- range $folder, $secret := .secrets }}
+    - {name: {{ $folder }}, secret: {secretName: {{ $secret }}, optional: {{ $.isEarly }}}}
+    {{- end }}
 {{- end }}

@@ -47,6 +47,8 @@ spec:
             {{- if .existingClaim }}
             - {name: backup, mountPath: /backup}
             {{- end }}
+            - {name: zebu-chart, mountPath: /etc/zebu/chart}
+            - {name: zebu-conf, mountPath: /conf}
             {{- include "zebu.mounts" $ | nindent 12 }}
       volumes:
         {{- with .existingClaim }}

@@ -3,16 +3,9 @@
 
 {{- /* How the jobs connect, and the secrets that they need for it. */}}
 {{- $secrets := dict }}
-{{- $port := $values.containerPorts.client }}
-{{- $options := list }}
-{{- if $values.service.disableBaseClientPort }}
-  {{- $secrets = include "zebu.tlsSecrets" (list . "client") | fromYaml }}
-  {{- $port = $values.containerPorts.tls }}
-  {{- range $kind, $store := include "zebu.stores" (list . "client") | fromYaml }}
-    {{- $options = append $options (printf "--%s-store=%s" $kind $store.location) }}
-    {{- with $store.passwordPath }}{{ $options = append $options (printf "--%s-store-password-file=%s" $kind .) }}{{ end }}
-  {{- end }}
-{{- end }}
+{{- $remote := include "zebu.remote" . | fromJson }}
+{{- $options := $remote.options }}
+{{- if $values.service.disableBaseClientPort }}{{ $secrets = include "zebu.tlsSecrets" (list . "client") | fromYaml }}{{ end }}
 {{- with and $values.auth.client.enabled $values.auth.client }}
   {{- if has .clientUser (regexSplit "[,; ]" .serverUsers -1) }}
     {{- $_ := set $secrets "client-auth" (include "zebu.secretName" (list $ .existingSecret "client-auth")) }}
@@ -21,11 +14,11 @@
 {{- end }}
 {{- $servers := list }}
 {{- range until (int $values.replicaCount) }}
-  {{- $servers = append $servers (printf "%s-%d.%s:%v" $name . (include "zebu.domain" $) $port) }}
+  {{- $servers = append $servers (printf "%s-%d.%s:%v" $name . (include "zebu.domain" $) $remote.port) }}
 {{- end }}
 
 {{- $jobs := dict }}
-{{- if include "zebu.reconfigures" . }}
+{{- if and (include "zebu.reconfigures" .) (eq (include "zebu.membership" .) "jobs") }}
   {{- $_ := set $secrets "superuser" (include "zebu.secretName" (list . ($values.auth.superuser).existingSecret "superuser")) }}
   {{- $arguments := append (include "zebu.members" . | splitList "\n") "--auth-file=/etc/zebu/superuser/superuser" }}
   {{- $_ = set $jobs "shrink" (dict "hook" "pre-upgrade,pre-rollback" "arguments" (append $arguments "--previous=/etc/zebu/chart/zoo.cfg")) }}
@@ -35,35 +28,24 @@
   {{- $_ := set $jobs "protect" (dict "hook" "post-install" "arguments" (regexSplit "[,; ]" $values.auth.client.serverUsers -1 | compact)) }}
 {{- end }}
 
+{{- $seesCluster := include "zebu.seesCluster" . }}
+{{- $account := include "zebu.serviceAccount" . }}
+{{- $lacksAccount := and $seesCluster $values.serviceAccount.create (not (lookup "v1" "ServiceAccount" (include "zebu.namespace" .) $account)) }}
 {{- range $step, $job := $jobs }}
 {{- $hook := dict "helm.sh/hook" $job.hook "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" "helm.sh/hook-output-log-policy" "hook-failed" }}
+{{- $arguments := concat (list "pod" $step) $job.arguments (list "--" "-s" (join "," $servers)) $options }}
+{{- /* Before an upgrade, the account and the secrets that it brings do not exist yet. */}}
+{{- $isEarly := eq $step "shrink" }}
+{{- $pod := dict "root" $ "step" $step "arguments" $arguments "secrets" $secrets "isEarly" $isEarly "account" (and $isEarly $lacksAccount | empty | ternary $account "default") }}
+{{- $template := include "zebu.jobPod" $pod }}
+{{- /* For kubectl, a hook is an ordinary Job, which stays and cannot change. So another template gets another name. */}}
+{{- $jobName := empty $seesCluster | ternary (printf "%s-%s-%s" (trunc 46 $name) $step (sha256sum $template | trunc 8)) (print (trunc 55 $name) "-" $step) }}
 ---
 apiVersion: batch/v1
 kind: Job
-{{ include "zebu.metadata" (dict "root" $ "name" (print (trunc 55 $name) "-" $step) "component" "job" "annotations" $hook) }}
+{{ include "zebu.metadata" (dict "root" $ "name" $jobName "component" "job" "annotations" $hook) }}
 spec:
-  backoffLimit: 0
+  backoffLimit: {{ eq $step "protect" | ternary 6 0 }}
   template:
-    metadata:
-      labels: {{ include "zebu.labels" (list $ "job" $values.podLabels) }}
-      annotations: {{ include "zebu.merge" (list $ $values.jobAnnotations) }}
-    spec:
-      {{- include "zebu.pod" $ | nindent 6 }}
-      restartPolicy: Never
-      containers:
-        - name: {{ $step }}
-          {{- include "zebu.container" $ | nindent 10 }}
-          args: {{- concat (list "pod" $step) $job.arguments (list "--" "-s" (join "," $servers)) $options | toYaml | nindent 12 }}
-          resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
-          volumeMounts:
-            - {name: chart, mountPath: /etc/zebu/chart}
-            {{- range $folder, $_ := $secrets }}
-            - {name: {{ $folder }}, mountPath: /etc/zebu/{{ $folder }}}
-            {{- end }}
-      volumes:
-        - {name: chart, configMap: {name: {{ $name }}-config, optional: true}}
-        {{- /* Before an upgrade, the secrets that it brings do not exist yet. */}}
-        {{- range $folder, $secret := $secrets }}
-        - {name: {{ $folder }}, secret: {secretName: {{ $secret }}, optional: {{ eq $step "shrink" }}}}
-        {{- end }}
+    {{- $template | nindent 4 }}
 {{- end }}

@@ -4,7 +4,9 @@
 
 {{- if and (include "zebu.definesSuperuser" .) (not (.Values.auth.superuser).existingSecret) }}
   {{- $stored := include "zebu.storedSecret" (list . (print $name "-superuser")) | fromJson }}
-  {{- $_ := set $secrets "superuser" (dict "superuser" ($stored.superuser | default (print "super:" (randAlphaNum 32) | b64enc))) }}
+  {{- if or $stored (eq (include "zebu.membership" .) "jobs") }}
+    {{- $_ := set $secrets "superuser" (dict "superuser" ($stored.superuser | default (print "super:" (randAlphaNum 32) | b64enc))) }}
+  {{- end }}
 {{- end }}
 
 {{- range $side, $role := dict "client" "client" "quorum" "learner" }}

@@ -1,4 +1,6 @@
 {{- $service := .Values.service }}
+{{- $numbers := deepCopy $service.ports }}
+{{- if and $service.port (eq (toString $numbers.client) "2181") }}{{ $_ := set $numbers "client" $service.port }}{{ end }}
 {{- $ports := dict }}
 {{- if not $service.disableBaseClientPort }}{{ $_ := set $ports "client" "client" }}{{ end }}
 {{- if .Values.tls.client.enabled }}{{ $_ := set $ports "tls" "client-tls" }}{{ end }}
@@ -17,7 +19,7 @@ spec:
   ports:
     {{- range $key, $name := $ports }}
     - name: tcp-{{ $name }}
-      port: {{ get $service.ports $key }}
+      port: {{ get $numbers $key }}
       targetPort: {{ $name }}
       {{- with and (ne $service.type "ClusterIP") (get $service.nodePorts $key) }}
       nodePort: {{ . }}
@@ -41,5 +43,5 @@ spec:
   selector: {{ include "zebu.selector" (list . "zookeeper") }}
   ports:
     {{- range $key, $name := merge (dict "follower" "follower" "election" "election") $ports }}
-    - {name: tcp-{{ $name }}, port: {{ get $service.ports $key }}, targetPort: {{ $name }}}
+    - {name: tcp-{{ $name }}, port: {{ get $numbers $key }}, targetPort: {{ $name }}}
     {{- end }}

@@ -7,6 +7,7 @@
 {{- $selector := include "zebu.selector" (list . "zookeeper") }}
 {{- $local := printf "127.0.0.1:%v" $values.containerPorts.client }}
 {{- $drainSeconds := hasKey $values "drainSeconds" | ternary $values.drainSeconds 5 }}
+{{- $podsAttend := include "zebu.podsAttend" . }}
 {{- $persistence := $values.persistence }}
 {{- $volumes := dict "data" $persistence }}
 {{- if $values.dataLogDir }}{{ $_ := set $volumes "data-log" $persistence.dataLogDir }}{{ end }}
@@ -24,14 +25,16 @@ spec:
   template:
     metadata:
       labels: {{ include "zebu.labels" (list . "zookeeper" $values.podLabels) }}
-      annotations: {{ include "zebu.podAnnotations" . }}
+      {{- $annotations := empty $podsAttend | ternary dict (dict "kubectl.kubernetes.io/default-container" "zookeeper") }}
+      annotations: {{ include "zebu.podAnnotations" . | fromJson | mergeOverwrite $annotations | toJson }}
     spec:
       {{- include "zebu.pod" . | nindent 6 }}
       serviceAccountName: {{ include "zebu.serviceAccount" . }}
       {{- /* Kubernetes copies the name to this old field, where it would outlive a rollback to a chart without an account. */}}
       serviceAccount: {{ include "zebu.serviceAccount" . }}
       enableServiceLinks: {{ $values.enableServiceLinks }}
-      terminationGracePeriodSeconds: {{ add $drainSeconds 30 }}
+      {{- /* `zebu pod leave` may take 150 s. */}}
+      terminationGracePeriodSeconds: {{ add $drainSeconds 30 (empty $podsAttend | ternary 0 150) }}
       affinity: {{- include "zebu.render" (list . $values.affinity) | default (include "zebu.affinity" . | trim) | default "{}" | nindent 8 }}
       topologySpreadConstraints:
         {{- with $values.topologySpreadConstraints }}
@@ -46,6 +49,9 @@ spec:
       initContainers:
         {{- include "zebu.prepare" . | nindent 8 }}
         {{- include "zebu.render" (list . $values.initContainers) | nindent 8 }}
+        {{- if include "zebu.podsEnter" . }}
+        {{- include "zebu.enter" . | nindent 8 }}
+        {{- end }}
       containers:
         - name: zookeeper
           {{- include "zebu.container" . | nindent 10 }}
@@ -61,15 +67,15 @@ spec:
             {{- end }}
             - {name: follower, containerPort: {{ $values.containerPorts.follower }}}
             - {name: election, containerPort: {{ $values.containerPorts.election }}}
-            - {name: http-admin, containerPort: {{ $values.containerPorts.adminServer | default 8080 }}}
+            - {name: http-admin, containerPort: {{ get (include "zebu.chosenSettings" . | fromJson) "admin.serverPort" | default $values.containerPorts.adminServer | default 8080 }}}
             {{- if $values.metrics.enabled }}
             - {name: metrics, containerPort: {{ include "zebu.metricsPort" . }}}
             {{- end }}
           {{- /* With OrderedReady, the first pod would wait forever for a quorum. */}}
           {{- range $probe, $question := dict "startupProbe" "startup" "livenessProbe" "live" "readinessProbe" (ternary "startup" "ready" $isOrdered) }}
-          {{- $custom := get $values (print "custom" (title $probe)) }}
+          {{- $custom := include "zebu.customProbe" (list $ (print "custom" (title $probe)) $question) }}
           {{- if $custom }}
-          {{ $probe }}: {{- include "zebu.render" (list $ $custom) | nindent 12 }}
+          {{ $probe }}: {{ $custom }}
           {{- else if (get $values $probe).enabled }}
           {{ $probe }}:
             exec:
@@ -78,11 +84,17 @@ spec:
           {{- end }}
           {{- end }}
           {{- $hooks := include "zebu.render" (list . $values.lifecycleHooks) | fromYaml }}
-          {{- if and (include "zebu.hasSuperuser" .) (not $hooks.preStop) }}
-          {{- $login := empty (include "zebu.definesSuperuser" .) | ternary "/etc/zebu/chart/superuser" "/conf/superuser" }}
+          {{- /* A container has one hook. `zebu pod leave` can run a command after itself; other hooks move to the sidecar. */}}
+          {{- $movedHook := and $podsAttend (not ($hooks.preStop).exec) $hooks.preStop }}
+          {{- if and (include "zebu.hasSuperuser" .) (or $movedHook (not $hooks.preStop)) }}
+          {{- $login := include "zebu.superuserFile" . }}
           {{- $drain := list "zebu" "drain" "-s" $local "--auth-file" $login "--over" (print $drainSeconds "s") "--force" "--timeout" "10000" }}
           {{- if $values.auth.client.enabled }}{{ $drain = append $drain "--jaas=/conf/jaas.conf" }}{{ end }}
           {{- $_ := set $hooks "preStop" (dict "exec" (dict "command" $drain)) }}
+          {{- end }}
+          {{- if $podsAttend }}
+          {{- $leave := concat (list "zebu" "pod" "leave") (include "zebu.memberArguments" . | fromYamlArray) (list "--") }}
+          {{- $_ := set $hooks.preStop.exec "command" (concat $leave $hooks.preStop.exec.command) }}
           {{- end }}
           lifecycle: {{ toJson $hooks }}
           volumeMounts:
@@ -90,7 +102,19 @@ spec:
             {{- with $values.dataLogDir }}
             - {name: data-log, mountPath: {{ quote . }}}
             {{- end }}
+            {{- if $podsAttend }}
+            - {name: zebu-account, mountPath: /etc/zebu/account}
+            {{- end }}
+            - {name: zebu-chart, mountPath: /etc/zebu/chart}
+            {{- /* A server that cannot write here keeps the list of members on its volume, where it outlives the pod. */}}
+            - {name: zebu-conf, mountPath: /conf{{ if $podsAttend }}, readOnly: true{{ end }}}
             {{- include "zebu.mounts" . | nindent 12 }}
+        {{- if $podsAttend }}
+        {{- include "zebu.attend" . | nindent 8 }}
+          {{- with $movedHook }}
+          lifecycle: {preStop: {{ toJson . }}}
+          {{- end }}
+        {{- end }}
         {{- include "zebu.render" (list . $values.sidecars) | nindent 8 }}
       volumes:
         {{- $claims := dict }}
@@ -102,6 +126,9 @@ spec:
         {{- else }}
         {{- $_ := set $claims $name $volume }}
         {{- end }}
+        {{- end }}
+        {{- if $podsAttend }}
+        {{- include "zebu.accountVolume" . | nindent 8 }}
         {{- end }}
         {{- include "zebu.volumes" . | nindent 8 }}
   {{- with $claims }}
