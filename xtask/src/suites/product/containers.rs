@@ -63,7 +63,7 @@ impl Suite for Options {
 /// When a program cannot be installed, or a linter objects.
 pub fn step(context: &Context) -> Result<Tally> {
     let python = install::pypi(context, PYTHON)?;
-    let scripts = "dist/image interop/containers -name *.sh -exec shellcheck {} +";
+    let scripts = "dist/image dist/recipes interop/containers -name *.sh -exec shellcheck {} +";
     context.run(process::Command::new("find").args(scripts.split(' ')))?;
     for verb in ["check", "format --check"] {
         let mut ruff = process::Command::new(python.join("ruff"));
@@ -71,7 +71,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     }
     pytest(
         context,
-        process::Command::new(python.join("pytest")).args(["test_chart.py", "test_entrypoint.py"]),
+        process::Command::new(python.join("pytest")).args(["test_chart.py", "test_entrypoint.py", "test_recipes.py"]),
     )
 }
 

@@ -1,0 +1,6 @@
+# For the chart of SigNoz.
+clickhouse:
+  zookeeper:
+    image: {registry: "", repository: zebu, tag: ""}
+    # ClickHouse sends many changes in one request.
+    config: {jute.maxbuffer: 8388608}
