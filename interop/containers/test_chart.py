@@ -186,6 +186,16 @@ def test_pods_without_a_secret_draw_different_passwords(tmp_path):
     assert [len(login) for login in logins] == [38, 38]
 
 
+def test_new_pod_waits_for_the_ensemble_until_it_is_deleted(tmp_path):
+    (tmp_path / "zoo.cfg").write_text("server.1=zk-0.localhost:2888:3888\n")
+    enter = ZEBU, "pod", "enter", "zoo.cfg", "zoo.cfg", "--pod=zk-1", "--data=data", "--port=1"
+    with subprocess.Popen(enter, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as process:
+        line = process.stderr.readline()
+        process.terminate()
+    assert "second history" in line and process.returncode == 1
+    assert not (tmp_path / "data").exists()
+
+
 def test_list_of_keys_is_that_of_the_schema():
     schema = json.loads((CHART / "values.schema.json").read_text())
 

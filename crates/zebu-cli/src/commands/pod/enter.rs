@@ -17,9 +17,9 @@ use zebu_client::{Connector, Server};
 use zebu_proto::quorum::{Member, QuorumConfig};
 use zebu_proto::{Sid, properties};
 
-use super::Result;
 use super::files::at;
 use super::release::{Ids, Notes, Release, committed_list, ids_of, lines, listed};
+use super::{Result, end_at_sigterm};
 use crate::common::protection::ProtectionOptions;
 
 /// Where a server whose `zoo.cfg` is read-only keeps the committed list, and the proposed one.
@@ -85,6 +85,7 @@ const TOO_LARGE: &str =
 
 impl Enter {
     pub(super) fn run(&self) -> Result<()> {
+        end_at_sigterm(1)?;
         let ask = self.protection.ask(ANSWER_MS).map_err(|error| error.to_string())?;
         let mut notes = Notes::default();
         loop {

@@ -5,13 +5,10 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
-use signal_hook::consts::SIGTERM;
 use zebu_client::control::{GetState, MoveLeader, State, WithAuth};
 use zebu_client::ensemble::Ask;
 use zebu_client::{Client, Connector, Server};
@@ -19,7 +16,7 @@ use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::{Secret, Sid};
 
 use super::release::{Ids, Notes, Release, committed_list, lines};
-use super::{Result, cluster};
+use super::{Result, cluster, end_at_sigterm};
 use crate::common::options::AuthOptions;
 use crate::common::protection::ProtectionOptions;
 
@@ -64,8 +61,7 @@ struct Options {
 impl Attend {
     /// Runs until the pod stops.
     pub(super) fn run(&self) -> Result<()> {
-        // The first process of a container ignores signals for which it has no handler.
-        signal_hook::flag::register_conditional_shutdown(SIGTERM, 0, Arc::new(AtomicBool::new(true)))?;
+        end_at_sigterm(0)?;
         let (server, mut notes) = (OwnServer::new(&self.options)?, Notes::default());
         if let Err(error) = self.options.replicas() {
             notes.say(format!(

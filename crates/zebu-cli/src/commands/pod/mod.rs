@@ -8,8 +8,11 @@ mod membership;
 mod release;
 
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use clap::Subcommand;
+use signal_hook::consts::SIGTERM;
 
 use crate::common::exit_codes::fail;
 
@@ -47,4 +50,9 @@ impl Pod {
         };
         result.map_or_else(|error| fail(1, error), |()| ExitCode::SUCCESS)
     }
+}
+
+/// The first process of a container ignores signals for which it has no handler, and would hold up its pod's deletion.
+fn end_at_sigterm(code: i32) -> std::io::Result<()> {
+    signal_hook::flag::register_conditional_shutdown(SIGTERM, code, Arc::new(AtomicBool::new(true))).map(drop)
 }
