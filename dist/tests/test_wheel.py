@@ -1,11 +1,13 @@
 """Tests the installed wheel."""
 
+import shutil
 import signal
 import socket
 import subprocess
 import sys
 import time
 from contextlib import contextmanager
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 import zebu
@@ -51,6 +53,50 @@ def test_marker_sets_size_and_settings(zebu_ensemble):
     assert len(zebu_ensemble.servers) == 1
     with connect(zebu_ensemble) as client:
         assert "maxClientCnxns=7" in client.command(b"conf")
+
+
+@pytest.mark.zebu(size=1, settings={"maxClientCnxns": 7, "minSessionTimeout": 1100})
+class TestMarkersAreMerged:
+    @pytest.mark.zebu(settings={"maxClientCnxns": 8})
+    @pytest.mark.parametrize("_", [pytest.param(0, marks=pytest.mark.zebu(settings={"maxSessionTimeout": 61_000}))])
+    def test_closest_wins_for_each_setting(self, zebu_ensemble, _):
+        assert len(zebu_ensemble.servers) == 1
+        with connect(zebu_ensemble) as client:
+            lines = set(client.command(b"conf").splitlines())
+        assert lines >= {"maxClientCnxns=8", "minSessionTimeout=1100", "maxSessionTimeout=61000"}
+
+
+@pytest.mark.zebu(
+    settings={
+        "admin.enableServer": True,
+        "metricsProvider.className": "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+    }
+)
+def test_each_server_has_its_own_admin_and_metrics_port(zebu_ensemble):
+    fetch = build_opener(ProxyHandler({})).open
+    ports = set()
+    for server in zebu_ensemble.servers:
+        assert b"ruok" in fetch(f"http://127.0.0.1:{server.admin_port}/commands/ruok").read()
+        assert b"zebu_serving" in fetch(f"http://127.0.0.1:{server.metrics_port}/metrics").read()
+        ports |= {server.admin_port, server.metrics_port}
+    assert len(ports - {7000, 8080}) == 6
+
+
+def test_variables_for_other_servers_are_not_passed_on(monkeypatch):
+    monkeypatch.setenv("JVMFLAGS", "-Djute.maxbuffer=much")
+    monkeypatch.setenv("ZOO_DATADIR_AUTOCREATE_DISABLE", "1")
+    monkeypatch.setenv("ZOOKEEPER_TICK_TIME", "soon")
+    with zebu.Server() as server:
+        assert server.mode() == "standalone"
+
+
+def test_package_without_the_wheel_finds_the_program_in_path(tmp_path):
+    shutil.copytree(zebu.__path__[0], tmp_path / "source/zebu")
+    command = [sys.executable, "-S", "-c", "import zebu\nwith zebu.Server() as server: print(server.mode())"]
+    options = {"cwd": tmp_path / "source", "env": {"PATH": str(tmp_path)}, "capture_output": True}
+    assert b"put zebu in PATH" in subprocess.run(command, check=False, **options).stderr
+    (tmp_path / "zebu").symlink_to(zebu.find_program())
+    assert subprocess.run(command, check=True, **options).stdout == b"standalone\n"
 
 
 def test_odd_value_stays_a_value(tmp_path):

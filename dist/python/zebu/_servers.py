@@ -6,6 +6,7 @@ import os
 import signal
 import socket
 import subprocess
+import sys
 import tempfile
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -34,7 +35,10 @@ _DEFAULTS = {
     "console.nodes": "local",
 }
 # Endings of the variables from which a server takes settings. They are meant for other servers.
-_FOREIGN = ("JVMFLAGS", "_OPTS", "_OPTIONS", "NOTIFY_SOCKET", "ZOO_DATADIR_AUTOCREATE_DISABLE")
+_FOREIGN = ("JVMFLAGS", "_OPTS", "_OPTIONS", "NOTIFY_SOCKET", "ALLOW_ANONYMOUS_LOGIN")
+# Beginnings of such variables.
+_OF_IMAGES = ("ZOO_", "ZOOKEEPER_")
+_PROMETHEUS = "PrometheusMetricsProvider"
 
 
 class ServerError(RuntimeError):
@@ -52,13 +56,24 @@ class Server:
         self._timeout = timeout
         self._process: subprocess.Popen[bytes] | None = None
         self._guard: subprocess.Popen[bytes] | None = None
-        settings = settings or {}
-        self.port: int = int(str(settings.get("clientPort", 0))) or self._reserve_port()
+        settings = dict(settings or {})
+        self.port: int = self._choose_port(settings, "clientPort")
+        self.admin_port: int = self._choose_port(settings, "admin.serverPort")
+        self.secure_port: int | None = None
+        self.metrics_port: int | None = None
+        if "secureClientPort" in settings:
+            settings.setdefault("secureClientPortAddress", _HOST)
+            self.secure_port = self._choose_port(settings, "secureClientPort")
+        if _PROMETHEUS in str(settings.get("metricsProvider.className")):
+            settings.setdefault("metricsProvider.httpHost", _HOST)
+            has_only_tls = "metricsProvider.httpsPort" in settings and "metricsProvider.httpPort" not in settings
+            key = "metricsProvider.httpsPort" if has_only_tls else "metricsProvider.httpPort"
+            self.metrics_port = self._choose_port(settings, key)
         self.directory: Path = Path(self._resources.enter_context(tempfile.TemporaryDirectory(prefix="zebu-")))
         self._log = self.directory / "zebu.log"
         self._log.touch()
         own = {"dataDir": self.directory, "clientPortAddress": _HOST}
-        self._configure({**_DEFAULTS, **own, **settings, "clientPort": self.port})
+        self._configure({**_DEFAULTS, **own, **settings})
 
     @property
     def hosts(self) -> str:
@@ -75,7 +90,7 @@ class Server:
         with self._log.open("ab") as log:
             self._process = subprocess.Popen(
                 [find_program(), "serve", "--ready-file", ready, self.directory / "zoo.cfg"],
-                env={name: value for name, value in os.environ.items() if not name.endswith(_FOREIGN)},
+                env={name: value for name, value in os.environ.items() if not _is_foreign(name)},
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -126,12 +141,23 @@ class Server:
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _choose_port(self, settings: dict[str, object], key: str) -> int:
+        """Return the port of `key`. If `settings` name none, or 0, put a free one there."""
+        key = f"zookeeper.{key}" if f"zookeeper.{key}" in settings else key
+        port = int(str(settings.get(key, 0))) or self._reserve_port()
+        settings[key] = port
+        return port
+
     def _reserve_port(self) -> int:
         # Linux gives a bound port to nobody who asks for a free one, but lets the server listen on it.
         holder = self._resources.enter_context(socket.socket())
         holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         holder.bind((_HOST, 0))
-        return int(holder.getsockname()[1])
+        port = int(holder.getsockname()[1])
+        if sys.platform != "linux":
+            # Other systems would refuse the port to the server too.
+            holder.close()
+        return port
 
     def _configure(self, settings: Mapping[str, object]) -> None:
         with (self.directory / "zoo.cfg").open("a", encoding="utf-8") as file:
@@ -226,6 +252,10 @@ def _attempts(servers: Sequence[Server], timeout: float, failure: str) -> Iterat
         yield
         time.sleep(0.01)
     raise ServerError(f"{failure} within {timeout} s\n{log_tails(servers)}")
+
+
+def _is_foreign(variable: str) -> bool:
+    return variable.endswith(_FOREIGN) or variable.startswith(_OF_IMAGES)
 
 
 def _escape(value: object) -> str:

@@ -41,12 +41,15 @@ def zebu_ensemble(request: "pytest.FixtureRequest") -> Iterator[Ensemble]:
 
 
 def _options(request: "pytest.FixtureRequest") -> dict[str, Any]:
-    marker = request.node.get_closest_marker("zebu")
-    if marker is None:
-        return {}
-    if marker.args:
-        raise TypeError("the marker zebu takes only named arguments: size, settings, timeout")
-    return dict(marker.kwargs)
+    """Merge the markers of module, class and test. The closest one wins, for each option and for each setting."""
+    options: dict[str, Any] = {}
+    settings: dict[str, object] = {}
+    for marker in reversed(list(request.node.iter_markers("zebu"))):
+        if marker.args:
+            raise TypeError("the marker zebu takes only named arguments: size, settings, timeout")
+        options.update(marker.kwargs)
+        settings.update(marker.kwargs.get("settings") or {})
+    return {**options, "settings": settings}
 
 
 def _remember(item: pytest.Item, servers: Sequence[Server]) -> None:
