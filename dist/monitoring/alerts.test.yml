@@ -230,3 +230,100 @@ tests:
             exp_annotations:
               summary: The backup of zebu no longer reports
               description: Check the process of zebu backup save --follow.
+  # Several ensembles and other programs in one job. These tests list all alerts that fire.
+  - name: each label tells an ensemble without a leader from one that has one
+    interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="all", instance="a"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", instance="a", role="leader"}', values: '1x20' }
+      - { series: 'zebu_serving{job="all", cluster="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", namespace="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", service="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", ensemble="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", kubernetes_namespace="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", kubernetes_name="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", app_kubernetes_io_instance="b"}', values: '0x20' }
+      - { series: 'zebu_serving{job="all", app_kubernetes_io_name="b"}', values: '0x20' }
+    promql_expr_test:
+      - expr: count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ZebuNoLeader", cluster="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", namespace="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", service="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", ensemble="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", kubernetes_namespace="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", kubernetes_name="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", app_kubernetes_io_instance="b"}', value: 1 }
+          - { labels: '{alertname="ZebuNoLeader", app_kubernetes_io_name="b"}', value: 1 }
+  - name: a server is compared only with its own ensemble, and a standalone server with none
+    interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="all", service="a", instance="a"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", service="a", instance="a", role="leader"}', values: '1x20' }
+      - { series: 'zebu_last_zxid{job="all", service="a", instance="a"}', values: '9000+1x20' }
+      - { series: 'zebu_serving{job="all", service="a", instance="late"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", service="a", instance="late", role="follower"}', values: '1x20' }
+      - { series: 'zebu_last_zxid{job="all", service="a", instance="late"}', values: '100+1x20' }
+      - { series: 'zebu_serving{job="all", service="b", instance="b"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", service="b", instance="b", role="leader"}', values: '1x20' }
+      - { series: 'zebu_last_zxid{job="all", service="b", instance="b"}', values: '100+1x20' }
+      - { series: 'zebu_serving{job="all", instance="c"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", instance="c", role="standalone"}', values: '1x20' }
+      - { series: 'zebu_last_zxid{job="all", instance="c"}', values: '9000+1x20' }
+      - { series: 'zebu_serving{job="all", instance="d"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", instance="d", role="standalone"}', values: '1x20' }
+      - { series: 'zebu_last_zxid{job="all", instance="d"}', values: '100+1x20' }
+    promql_expr_test:
+      - expr: count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ZebuFollowerBehind", service="a", instance="late"}', value: 1 }
+  - name: elections and backups are reported for the ensemble that they belong to
+    interval: 1m
+    input_series:
+      - { series: 'zebu_epoch{job="all", service="a"}', values: '1+1x20' }
+      - { series: 'zebu_epoch{job="all", service="b"}', values: '1x20' }
+      - { series: 'zebu_backup_lag_seconds{job="all", service="a-backup"}', values: '2x20' }
+      - { series: 'zebu_backup_lag_seconds{job="all", service="b-backup"}', values: '2 stale' }
+    promql_expr_test:
+      - expr: count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ZebuFrequentElections", service="a"}', value: 1 }
+          - { labels: '{alertname="ZebuBackupStopped", service="b-backup"}', value: 1 }
+  - name: a new pod of an ensemble is down, and other programs are not
+    interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="all", service="a", instance="a"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", service="a", instance="a", role="leader"}', values: '1x20' }
+      - { series: 'zebu_serving{job="all", instance="b"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", instance="b", role="leader"}', values: '1x20' }
+      - { series: 'zebu_serving{job="all", app_kubernetes_io_name="zookeeper", instance="c"}', values: '1x20' }
+      - { series: 'zebu_server_info{job="all", app_kubernetes_io_name="zookeeper", instance="c", role="leader"}', values: '1x20' }
+      - { series: 'up{job="all", service="a", instance="new"}', values: '0x20' }
+      - { series: 'up{job="all", app_kubernetes_io_name="zookeeper", instance="new"}', values: '0x20' }
+      - { series: 'up{job="all", service="cache", instance="a"}', values: '0x20' }
+      - { series: 'up{job="all", instance="cache"}', values: '0x20' }
+      - { series: 'up{job="all", app_kubernetes_io_name="cache", instance="d"}', values: '0x20' }
+      - { series: 'quorum_size{job="all", service="java", instance="a"}', values: '3x20' }
+      - { series: 'synced_followers{job="all", service="java", instance="a"}', values: '1x20' }
+      - { series: 'condition{job="all", service="cache", instance="a", key="stuck"}', values: '1x20' }
+    promql_expr_test:
+      - expr: count without (alertstate, severity, job) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples:
+          - { labels: '{alertname="ZebuServerDown", service="a", instance="new"}', value: 1 }
+          - { labels: '{alertname="ZebuServerDown", app_kubernetes_io_name="zookeeper", instance="new"}', value: 1 }
+  - name: the summary names the ensemble
+    interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="all", service="orders"}', values: '0x20' }
+    alert_rule_test:
+      - alertname: ZebuNoLeader
+        eval_time: 15m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: all, service: orders }
+            exp_annotations:
+              summary: No server of orders has a leader, so all writes fail
+              description: Start a majority of the servers, and check their quorum and election ports.

@@ -1,10 +1,21 @@
-# Alert rules for Prometheus. An ensemble is all targets with the same labels `job` and, if there is one, `namespace`.
-# No rule names a job: `and ... zebu_serving` keeps a rule away from other programs that have a metric of the same name.
+# Alert rules for Prometheus. An ensemble is all targets that agree in `job`, and in those of these labels that they have:
+#   cluster, ensemble                                    set by the operator
+#   namespace, service                                   from the discovery of Kubernetes' services
+#   kubernetes_namespace, kubernetes_name                the same in older configurations
+#   app_kubernetes_io_instance, app_kubernetes_io_name   the chart's labels, from the discovery of pods
+# No rule names a job: `and zebu_serving` keeps a rule away from other programs that have a metric of the same name.
 groups:
   - name: zebu
     rules:
       - alert: ZebuServerDown
-        expr: up == 0 and on (namespace, job) last_over_time(zebu_serving[1d])
+        # A target is zebu if it was before, or if a label puts it with servers that were: a new pod has a new address.
+        expr: >-
+          up == 0 and on (cluster, namespace, job, service, kubernetes_namespace, kubernetes_name, pod, instance)
+          last_over_time(zebu_serving[1d])
+          or up == 0 and on
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (last_over_time(zebu_serving{ensemble!=""}[1d]) or last_over_time(zebu_serving{service!=""}[1d])
+          or last_over_time(zebu_serving{kubernetes_name!=""}[1d]) or last_over_time(zebu_serving{app_kubernetes_io_name!=""}[1d]))
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -12,12 +23,19 @@ groups:
           description: Check the process and its log. zebu status shows whether the others have a quorum.
       - alert: ZebuNoLeader
         expr: >-
-          group by (namespace, job) (last_over_time(zebu_serving[1h]))
-          unless on (namespace, job) zebu_server_info{role=~"leader|follower|observer|standalone"}
+          group by
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (last_over_time(zebu_serving[1h]))
+          unless on
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          zebu_server_info{role=~"leader|follower|observer|standalone"}
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: "No server of {{ $labels.job }} has a leader, so all writes fail"
+          summary: >-
+            No server of
+            {{ or $labels.ensemble $labels.service $labels.kubernetes_name $labels.app_kubernetes_io_instance $labels.job }}
+            has a leader, so all writes fail
           description: Start a majority of the servers, and check their quorum and election ports.
       - alert: ZebuNotServing
         expr: zebu_server_info{role=~"looking|read-only"}
@@ -27,65 +45,78 @@ groups:
           summary: "{{ $labels.instance }} finds no leader"
           description: Run zebu doctor on this server.
       - alert: ZebuFollowerMissing
-        expr: synced_followers + 1 < quorum_size and on (namespace, job, instance) zebu_serving
+        expr: synced_followers + 1 < quorum_size and zebu_serving
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The leader of {{ $labels.job }} lacks a follower"
+          summary: >-
+            The leader of
+            {{ or $labels.ensemble $labels.service $labels.kubernetes_name $labels.app_kubernetes_io_instance $labels.job }}
+            lacks a follower
           description: The ensemble survives fewer failures. zebu status names the server.
       - alert: ZebuFollowerBehind
         expr: >-
-          zebu_last_zxid < on (namespace, job) group_left ()
-          max by (namespace, job) (zebu_last_zxid offset 2m) and zebu_serving == 1
+          zebu_last_zxid < on
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          group_left ()
+          max by
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (zebu_last_zxid offset 2m)
+          and zebu_serving == 1 unless on (cluster, namespace, job, instance) zebu_server_info{role="standalone"}
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} serves data that is more than two minutes old"
           description: Check its disk and its connection to the leader.
       - alert: ZebuFrequentElections
-        expr: max by (namespace, job) (changes(zebu_epoch[30m])) > 4
+        expr: >-
+          max by
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (changes(zebu_epoch[30m])) > 4
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.job }} has changed its leader more than four times in 30 minutes"
+          summary: >-
+            {{ or $labels.ensemble $labels.service $labels.kubernetes_name $labels.app_kubernetes_io_instance $labels.job }}
+            has changed its leader more than four times in 30 minutes
           description: The logs say why each leader gave up. Look for slow disks and lost packets.
       - alert: ZebuServerImpaired
-        expr: condition{key=~"stuck|tree_differs"} == 1 and on (namespace, job, instance) zebu_serving
+        expr: condition{key=~"stuck|tree_differs"} == 1 and ignoring (key) zebu_serving
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.key }}"
           description: zebu status says what is wrong and what to do.
       - alert: ZebuServerNeedsAttention
-        expr: condition{key!~"stuck|tree_differs|not_serving|draining"} == 1 and on (namespace, job, instance) zebu_serving
+        expr: condition{key!~"stuck|tree_differs|not_serving|draining"} == 1 and ignoring (key) zebu_serving
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} reports {{ $labels.key }}"
           description: zebu status says what is wrong and what to do.
       - alert: ZebuDiskFull
-        expr: disk_is_nearly_full == 1 and on (namespace, job, instance) zebu_serving
+        expr: disk_is_nearly_full == 1 and zebu_serving
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses writes for lack of disk space"
           description: Run zebu purge, or enlarge the volume.
       - alert: ZebuDiskFillingUp
-        expr: predict_linear(disk_free_bytes[6h], 4 * 3600) < 0 and on (namespace, job, instance) zebu_serving
+        expr: predict_linear(disk_free_bytes[6h], 4 * 3600) < 0 and zebu_serving
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within four hours"
           description: Set autopurge.purgeInterval, or enlarge the volume.
       - alert: ZebuMemoryFull
-        expr: memory_is_nearly_full == 1 and on (namespace, job, instance) zebu_serving
+        expr: memory_is_nearly_full == 1 and zebu_serving
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses nodes or watches for lack of memory"
           description: Delete nodes, or raise the limit. The console shows the largest subtrees.
       - alert: ZebuFileDescriptorsLow
-        expr: open_file_descriptor_count / max_file_descriptor_count > 0.8 and on (namespace, job, instance) zebu_serving
+        expr: open_file_descriptor_count / max_file_descriptor_count > 0.8 and zebu_serving
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -106,7 +137,7 @@ groups:
           summary: "One flush of the log in 100 takes more than 250 ms on {{ $labels.instance }}"
           description: Give dataLogDir a disk of its own.
       - alert: ZebuCertificateExpiring
-        expr: certificate_seconds_left < 7 * 86400 and on (namespace, job, instance) zebu_serving
+        expr: certificate_seconds_left < 7 * 86400 and zebu_serving
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -121,10 +152,17 @@ groups:
           description: Its log says whether the ensemble or the target fails.
       - alert: ZebuBackupStopped
         expr: >-
-          group by (namespace, job) (last_over_time(zebu_backup_lag_seconds[1d]))
-          unless on (namespace, job) zebu_backup_lag_seconds
+          group by
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          (last_over_time(zebu_backup_lag_seconds[1d]))
+          unless on
+          (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
+          zebu_backup_lag_seconds
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "The backup of {{ $labels.job }} no longer reports"
+          summary: >-
+            The backup of
+            {{ or $labels.ensemble $labels.service $labels.kubernetes_name $labels.app_kubernetes_io_instance $labels.job }}
+            no longer reports
           description: Check the process of zebu backup save --follow.

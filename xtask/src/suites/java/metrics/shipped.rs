@@ -13,12 +13,18 @@ use crate::harness::context::Context;
 /// Metrics in the rules that the ensemble of this suite lacks, because it has no TLS and no backup.
 const ABSENT: [&str; 2] = ["certificate_seconds_left", "zebu_backup_lag_seconds"];
 /// What Grafana puts in place of the dashboard's variables.
-const VARIABLES: [(&str, &str); 4] = [
-    ("$namespace", ".*"),
+const VARIABLES: [(&str, &str); 7] = [
+    ("$namespace", ""),
+    ("$service", ""),
+    ("$release", ""),
+    ("$ensemble", ""),
     ("$job", "zookeeper"),
     ("$instance", ".*"),
     ("$__rate_interval", "5m"),
 ];
+
+/// The part of a selector that chooses one ensemble.
+const ENSEMBLE: &str = r#"job="$job", namespace="$namespace", service="$service", app_kubernetes_io_instance="$release", ensemble="$ensemble""#;
 
 /// Runs the tests of the rules, and checks that each rule has one.
 pub(super) fn test_rules(context: &Context, folder: &Path) -> Result<()> {
@@ -49,7 +55,7 @@ pub(super) fn check_tested_metrics(prometheus: &Prometheus, folder: &Path) -> Re
         .try_for_each(|name| prometheus.wait_for_number(name))
 }
 
-/// Checks that every query of the dashboard gives a number.
+/// Checks that every query of the dashboard gives a number, and that of one ensemble.
 pub(super) fn check_dashboard(prometheus: &Prometheus, folder: &Path) -> Result<()> {
     let dashboard: Value = serde_json::from_slice(&fs::read(folder.join("dashboard.json"))?)?;
     let mut queries = Vec::new();
@@ -66,7 +72,13 @@ pub(super) fn check_dashboard(prometheus: &Prometheus, folder: &Path) -> Result<
     let panels = dashboard["panels"].as_array().context("no panels")?;
     for panel in panels.iter().filter(|panel| panel["type"] != "row") {
         for target in panel["targets"].as_array().context("a panel has no targets")? {
-            queries.push(target["expr"].as_str().context("a target has no query")?);
+            let query = target["expr"].as_str().context("a target has no query")?;
+            let selectors = query.matches('{').count();
+            ensure!(
+                selectors > 0 && query.matches(ENSEMBLE).count() == selectors,
+                "{query} can mix ensembles"
+            );
+            queries.push(query);
         }
     }
     queries.into_iter().try_for_each(|query| {
