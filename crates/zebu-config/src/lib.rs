@@ -43,7 +43,7 @@ mod tests;
 
 pub use load::explain::{ExplainedSetting, Explanation, SettingState, explain};
 pub use load::reading::tls_of_client;
-pub use model::address::{preferred, resolve};
+pub use model::address::{is_host_name, preferred, resolve};
 pub use model::admin::{Admin, ConsoleNodes};
 pub use model::error::ConfigError;
 pub use model::metrics::{MetricNames, Metrics};

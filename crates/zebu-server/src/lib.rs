@@ -65,6 +65,8 @@ pub use self::config::Config;
 pub use self::server::Server;
 // Helpers of the command `zebu`.
 #[doc(hidden)]
+pub use self::base::own_address::missing_address;
+#[doc(hidden)]
 pub use self::{ops::report::log_threads, server::check_files, state::disk_room::disk_reserve_bytes};
 #[doc(hidden)]
 pub use zebu_node::auth::digest as digest_of_login;

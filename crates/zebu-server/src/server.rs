@@ -29,6 +29,7 @@ use crate::node::node_start::{StartingAlone, prepare_disk, start_writers};
 use crate::node::node_thread;
 use crate::ops::admin::AdminPort;
 use crate::ops::console::Console;
+use crate::ops::late_ports::LatePorts;
 use crate::ops::metrics::MetricsPorts;
 use crate::ops::report;
 use crate::state::shared::{ServerRole, Shared};
@@ -49,7 +50,7 @@ pub struct Server {
     pub(crate) console: Arc<Console>,
     threads: Mutex<Vec<JoinHandle<()>>>,
     /// The thread that serves the admin and metrics ports, if any are open.
-    http: Mutex<Option<HttpThread>>,
+    http: Mutex<Option<Arc<HttpThread>>>,
     admin_address: Option<SocketAddr>,
     /// The threads that write the audit log. They stop after all other threads.
     audit: Mutex<Option<AuditThreads>>,
@@ -78,8 +79,9 @@ impl Server {
         let tls = client_port::tls(&config)?.inspect(|tls| tls.fetch_lists());
         // Open the admin port before the data is loaded, so that health checks are answered in the meantime.
         let needs_http = config.admin.enabled || config.metrics.is_enabled;
-        let http = needs_http.then(HttpThread::new).transpose()?;
-        let for_admin = http.as_ref().filter(|_| config.admin.enabled);
+        let http = needs_http.then(HttpThread::new).transpose()?.map(Arc::new);
+        let late = LatePorts::find(&config);
+        let for_admin = http.as_ref().filter(|_| config.admin.enabled && !late.admin);
         let admin = for_admin.and_then(|thread| AdminPort::open(&config, thread));
         let clock = Clock::new();
         let sasl = sasl::login_of_clients(&config)?;
@@ -152,7 +154,10 @@ impl Server {
         } else {
             Node::new(node_config(&config), &replica, now)
         };
-        let metrics_ports = MetricsPorts::open(&config)?;
+        let metrics_ports = match late.metrics {
+            true => crate::ops::metrics::check_files(&config).map(|()| MetricsPorts::default())?,
+            false => MetricsPorts::open(&config)?,
+        };
         let auth = auth_config(&config);
         let mut shared = Shared::new(config, auth, sasl, clock, store, replica);
         let sightings = shared.config.data_dir.join("member-addresses");
@@ -228,6 +233,9 @@ impl Server {
             if let Some(notice) = server.shared.config.console_notice() {
                 tracing::warn!(target: LOG_TARGET, "{}", notice.kind);
             }
+        }
+        if let Some(thread) = server.http.get_mut() {
+            late.open_later(&server.shared, &server.console, thread)?;
         }
         let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
         let [address, secure] = addresses.map(|address| address.map(tracing::field::display));

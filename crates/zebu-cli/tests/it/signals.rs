@@ -151,3 +151,19 @@ fn systemd_is_told_of_load_start_reload_and_stop() {
     assert_eq!(server.terminate().code(), Some(0));
     notified(&socket, "STOPPING=1");
 }
+
+#[cfg(target_os = "linux")]
+#[test]
+fn systemd_is_reached_at_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+
+    let name = format!("zebu-test/{}", std::process::id());
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name).unwrap();
+    let socket = UnixDatagram::bind_addr(&address).unwrap();
+    let mut command = serve();
+    command.env("NOTIFY_SOCKET", format!("@{name}")).stderr(Stdio::null());
+    let starting = thread::spawn(|| Serving::start(command));
+    notified(&socket, "READY=1");
+    assert_eq!(starting.join().unwrap().terminate().code(), Some(0));
+    notified(&socket, "STOPPING=1");
+}

@@ -168,6 +168,12 @@ fn remedy(error: &io::Error) -> &'static str {
 }
 
 impl ConfigError {
+    /// Returns whether the same configuration may load later: a host name has no address at present.
+    #[must_use]
+    pub fn may_pass(&self) -> bool {
+        matches!(self, Self::Address { host, .. } if super::address::is_host_name(host))
+    }
+
     /// Returns the setting that the user must correct: where it is set, and its key. Returns `None` if the error does
     /// not concern a single setting.
     pub(crate) fn setting(&self) -> Option<(&Place, &str)> {

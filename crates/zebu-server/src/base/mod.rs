@@ -5,6 +5,7 @@ pub(crate) mod clock;
 pub(crate) mod exit;
 pub(crate) mod java_text;
 pub(crate) mod listeners;
+pub(crate) mod own_address;
 pub(crate) mod procfs;
 pub(crate) mod random;
 pub(crate) mod start_error;

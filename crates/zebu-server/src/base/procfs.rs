@@ -115,15 +115,18 @@ fn lowest_limit(groups: &str, root: &Path) -> Option<u64> {
     let lowest_of = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(":/")?;
         // cgroup v2 has a single hierarchy, whose name is empty.
-        let file = match controllers {
-            "" => "memory.max",
-            _ if controllers.split(',').any(|name| name == "memory") => "memory.limit_in_bytes",
+        // Above `memory.high`, the kernel slows the process down so much that it misses every timeout.
+        let names: &[&str] = match controllers {
+            "" => &["memory.max", "memory.high"],
+            _ if controllers.split(',').any(|name| name == "memory") => &["memory.limit_in_bytes"],
             _ => return None,
         };
         // The limits of the ancestors apply too. Inside a container, the process's own group may be mounted as the root.
-        let files = Path::new(group)
-            .ancestors()
-            .map(|group| root.join(controllers).join(group).join(file));
+        let files = Path::new(group).ancestors().flat_map(|group| {
+            names
+                .iter()
+                .map(move |name| root.join(controllers).join(group).join(name))
+        });
         files
             .filter_map(|file| fs::read_to_string(file).ok()?.trim().parse::<u64>().ok())
             .min()
@@ -210,6 +213,10 @@ mod tests {
         for (file, text) in [
             ("pod/memory.max", "1000\n"),
             ("pod/server/memory.max", "max\n"),
+            ("pod/server/memory.high", "max\n"),
+            ("pod/slowed/memory.high", "800\n"),
+            ("pod/generous/memory.high", "1200\n"),
+            ("slice/memory.high", "3000\n"),
             ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
             ("memory/old/memory.limit_in_bytes", "2000\n"),
         ] {
@@ -219,6 +226,9 @@ mod tests {
         }
         let limit = |groups| lowest_limit(groups, root.path());
         assert_eq!(limit("0::/pod/server\n"), Some(1000));
+        assert_eq!(limit("0::/pod/slowed\n"), Some(800));
+        assert_eq!(limit("0::/pod/generous\n"), Some(1000));
+        assert_eq!(limit("0::/slice/server\n"), Some(3000));
         assert_eq!(limit("5:cpu:/pod\n4:memory:/old/hidden\n0::/\n"), Some(2000));
         assert_eq!(limit("4:memory:/\n0::/\n"), None);
         assert_eq!(lowest_limit("0::/\n", &root.path().join("pod")), Some(1000));

@@ -2,6 +2,7 @@
 
 pub(crate) mod admin;
 pub(crate) mod console;
+pub(crate) mod late_ports;
 pub(crate) mod metrics;
 pub(crate) mod report;
 pub(crate) mod words;

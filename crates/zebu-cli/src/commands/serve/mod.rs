@@ -1,5 +1,6 @@
 //! `zebu serve`: run a server.
 
+mod network;
 mod systemd;
 
 use std::io::{IsTerminal, Write};
@@ -85,7 +86,12 @@ impl Serve {
 
     fn start(&self, started: &Started, log: &Log, systemd: &Systemd) -> ExitCode {
         systemd.watch(started.clone());
-        let config = match self.source.load() {
+        // A pipe gives its text only once, and a second attempt would start a server without those settings.
+        let loaded = match self.source.config.as_ref().is_none_or(|path| path.is_file()) {
+            true => network::load_when_up(|| self.source.load(), log, systemd),
+            false => self.source.load(),
+        };
+        let config = match loaded {
             Ok((config, notices)) => {
                 log.configure(&config.log);
                 for notice in &notices {

@@ -1,8 +1,10 @@
 //! Reports the state of the server to systemd, for units of `Type=notify`. Source: `sd_notify(3)`.
 
+use std::ffi::OsStr;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::sync::Arc;
-use std::thread;
 use std::time::Duration;
+use std::{io, thread};
 
 use parking_lot::Mutex;
 use sd_notify::NotifyState;
@@ -30,6 +32,8 @@ enum Phase {
 pub(super) struct Systemd {
     /// Locked while a message is sent, so that no message of an earlier phase follows one of a later phase.
     phase: Arc<Mutex<Phase>>,
+    /// What the network lacks, while the start waits for it.
+    awaited: Arc<Mutex<Option<String>>>,
 }
 
 impl Systemd {
@@ -54,7 +58,7 @@ impl Systemd {
                 .map(|server| server.status().replace(char::is_control, " "));
             match (*self.phase.lock(), status) {
                 (Phase::Loading, _) => send(&[
-                    NotifyState::Status("loading the data"),
+                    NotifyState::Status(&self.status_of_start()),
                     NotifyState::ExtendTimeoutUsec(EXTENSION_US),
                 ]),
                 (Phase::Running, Some(status)) if status != reported => {
@@ -66,6 +70,18 @@ impl Systemd {
             }
             thread::sleep(INTERVAL);
         }
+    }
+
+    fn status_of_start(&self) -> String {
+        match &*self.awaited.lock() {
+            Some(missing) => format!("waiting for the network: {missing}").replace(char::is_control, " "),
+            None => "loading the data".to_owned(),
+        }
+    }
+
+    /// Sets what the start waits for. `None` ends the wait.
+    pub(super) fn waiting_for(&self, missing: Option<String>) {
+        *self.awaited.lock() = missing;
     }
 
     /// Reports that the data is loaded and the ports are open. A quorum is not required: the other members may only be
@@ -110,7 +126,23 @@ impl Systemd {
 /// Logs the first failure and continues: the variable may be inherited from a service that has nothing to do with zebu.
 fn send(message: &[NotifyState<'_>]) {
     static WARNING: std::sync::Once = std::sync::Once::new();
-    if let Err(error) = sd_notify::notify(message) {
+    let Some(name) = std::env::var_os("NOTIFY_SOCKET") else {
+        return;
+    };
+    // `sd_notify::notify` takes every name for a path.
+    let text: String = message.iter().map(|field| format!("{field}\n")).collect();
+    let sent = address_of(&name).and_then(|address| UnixDatagram::unbound()?.send_to_addr(text.as_bytes(), &address));
+    if let Err(error) = sent {
         WARNING.call_once(|| tracing::warn!(target: TARGET, "cannot notify systemd at NOTIFY_SOCKET: {error}"));
     }
+}
+
+/// A name that begins with `@` is in Linux's abstract namespace. Any other name is a path.
+fn address_of(name: &OsStr) -> io::Result<SocketAddr> {
+    #[cfg(target_os = "linux")]
+    if let Some(name) = name.as_encoded_bytes().strip_prefix(b"@") {
+        use std::os::linux::net::SocketAddrExt;
+        return SocketAddr::from_abstract_name(name);
+    }
+    SocketAddr::from_pathname(name)
 }

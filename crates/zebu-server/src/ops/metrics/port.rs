@@ -48,6 +48,7 @@ fn tls_context(config: &Config) -> Result<TlsContext, StartError> {
 }
 
 /// Metrics ports that are open but not yet serving requests.
+#[derive(Default)]
 pub(crate) struct MetricsPorts(Vec<(TcpListener, Protection)>);
 
 impl MetricsPorts {
