@@ -23,6 +23,7 @@ cp -a "%{_topdir}/files/." "%{buildroot}"
 
 %post
 /usr/lib/zebu/libexec/prepare || exit 1
+/usr/lib/zebu/libexec/check-systemd || :
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || :
   systemctl try-restart zebu.service zebu-backup.service || :

@@ -14,3 +14,15 @@ for root in deb rpm; do
   configure $root/usr/share/zebu/zoo.cfg
   ZOO_LOG_DIR=logs serves $root/usr/bin/zkServer.sh --config "$PWD" start-foreground
 done
+
+: a systemd that is too old for the units is named
+mkdir mock
+with_systemd() {
+  printf '#!/bin/sh\necho "systemd %s"\n' "$1" >mock/systemctl
+  chmod +x mock/systemctl
+  PATH="$PWD/mock:$PATH" deb/usr/lib/zebu/libexec/check-systemd
+}
+with_systemd '239 (239-82.el8)'
+with_systemd '252 (252.38-1~deb12u1)'
+not with_systemd 219
+prints 'need systemd 239 or later, and this machine has 238' with_systemd 238

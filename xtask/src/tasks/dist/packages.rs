@@ -14,7 +14,8 @@ use crate::harness::context::Context;
 const SECRET: &str = "etc/default/zebu-backup";
 
 /// The files of `dist/linux`, and where they are installed.
-const SYSTEM_FILES: [(&str, &str); 8] = [
+const SYSTEM_FILES: [(&str, &str); 9] = [
+    ("check-systemd", "usr/lib/zebu/libexec/check-systemd"),
     ("prepare", "usr/lib/zebu/libexec/prepare"),
     ("with-config", "usr/lib/zebu/libexec/with-config"),
     ("zebu-backup.default", SECRET),
