@@ -9,7 +9,7 @@ use xtask::runner::{self, Selection};
 use xtask::suites::clients::{java_clients, kazoo};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
 use xtask::suites::java::{handover, migration};
-use xtask::suites::product::{containers, dist as dist_test};
+use xtask::suites::product::{boot, containers, dist as dist_test};
 use xtask::tasks::{bench, dist, ensemble, fuzz};
 use zebu_testkit::workspace::Workspace;
 
@@ -51,6 +51,8 @@ enum Command {
     Handover(Launch<handover::Options>),
     /// Build archives, images, the Helm chart, packages and wheels into target/dist
     Dist(dist::Options),
+    /// Start servers before DNS answers and before their addresses exist
+    Boot(Launch<boot::Options>),
     /// Install archives, packages, wheels and crates as users do, and let them serve a client
     DistTest(dist_test::Options),
     /// Run the images in containers and the chart on real pods, in namespaces of their own (needs root)
@@ -84,6 +86,7 @@ fn main() -> ExitCode {
         })),
         Command::RecordKazoo(suite) => suite.run(&workspace),
         Command::RecordJavaClients(suite) => suite.run(&workspace),
+        Command::Boot(suite) => suite.run(&workspace),
         Command::Crash(suite) => suite.run(&workspace),
         Command::Room(suite) => suite.run(&workspace),
         Command::Chaos(suite) => suite.run(&workspace),

@@ -12,7 +12,7 @@ use crate::harness::install::Need;
 use crate::suites::clients::{differential, examples, java_clients, kazoo, kerberos, secure_clients};
 use crate::suites::faults::{backup, chaos, crash, leaders, lock, past, room};
 use crate::suites::java::{admin, datadir, handover, metrics, migration, scripts};
-use crate::suites::product::{activity, console, containers, dist, servers};
+use crate::suites::product::{activity, boot, console, containers, dist, servers};
 
 /// One step of the test run.
 #[derive(Debug)]
@@ -116,6 +116,13 @@ pub const STEPS: &[Step] = &[
         needs: &[Need::Java, Need::DebianZooKeeper],
         machine: Machine::Shared("waits for servers and JVMs to start"),
         run: scripts::run,
+    },
+    Step {
+        name: "boot",
+        what: "a server that starts before DNS answers, or before its address exists, waits and then serves",
+        needs: boot::NEEDS,
+        machine: Machine::Shared("waits for the next attempt of each server"),
+        run: boot::step,
     },
     Step {
         name: "containers",
