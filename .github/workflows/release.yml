@@ -57,3 +57,36 @@ jobs:
         env:
           GH_TOKEN: ${{ github.token }}
         run: gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --draft --verify-tag --generate-notes ./*
+
+  # Needs the repository's variable REGISTRY (HOST/NAME), and its secrets REGISTRY_USER and REGISTRY_PASSWORD.
+  publish:
+    if: github.ref_type == 'tag' && vars.REGISTRY != ''
+    needs: draft
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    container:
+      image: rust:1.95-bookworm
+    env:
+      REGISTRY: ${{ vars.REGISTRY }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v6
+        with:
+          name: dist
+          path: target/dist
+      - uses: azure/setup-helm@v4
+      - name: Install the tools
+        run: |
+          apt-get update
+          apt-get install --yes --no-install-recommends skopeo
+          cargo build --locked --package xtask
+      - name: Log in
+        env:
+          REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
+          REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
+        run: |
+          printenv REGISTRY_PASSWORD | skopeo login --username "$REGISTRY_USER" --password-stdin "${REGISTRY%%/*}"
+          printenv REGISTRY_PASSWORD | helm registry login --username "$REGISTRY_USER" --password-stdin "${REGISTRY%%/*}"
+      - run: cargo xtask publish --registry "$REGISTRY"

@@ -10,7 +10,7 @@ use xtask::suites::clients::{java_clients, kazoo};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
 use xtask::suites::java::{handover, migration};
 use xtask::suites::product::{boot, containers, dist as dist_test};
-use xtask::tasks::{bench, dist, ensemble, fuzz};
+use xtask::tasks::{bench, dist, ensemble, fuzz, publish};
 use zebu_testkit::workspace::Workspace;
 
 /// Automation for the zebu workspace.
@@ -51,6 +51,8 @@ enum Command {
     Handover(Launch<handover::Options>),
     /// Build archives, images, the Helm chart, packages and wheels into target/dist
     Dist(dist::Options),
+    /// Push the images and the chart of target/dist to a registry
+    Publish(publish::Options),
     /// Start servers before DNS answers and before their addresses exist
     Boot(Launch<boot::Options>),
     /// Install archives, packages, wheels and crates as users do, and let them serve a client
@@ -80,6 +82,9 @@ fn main() -> ExitCode {
         Command::Ensemble(options) => ensemble::run(&workspace, &options),
         Command::Dist(options) => Ok(launch::alone(&workspace, "dist", "what users install", |context| {
             dist::run(context, &options)
+        })),
+        Command::Publish(options) => Ok(launch::alone(&workspace, "publish", "images and chart", |context| {
+            publish::run(context, &options)
         })),
         Command::DistTest(options) => Ok(launch::alone(&workspace, "dist-test", "the suite", |context| {
             dist_test::run(context, &options)

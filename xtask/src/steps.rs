@@ -98,7 +98,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "dist",
-        what: "archive, packages and wheel serve kazoo; their scripts and the release workflow pass the linters",
+        what: "archive, packages and wheel serve kazoo; images and chart reach a registry; scripts and workflows pass the linters",
         needs: dist::NEEDS,
         machine: Machine::Alone("compresses the program four times"),
         run: dist::step,

@@ -4,3 +4,4 @@ pub mod bench;
 pub mod dist;
 pub mod ensemble;
 pub mod fuzz;
+pub mod publish;

@@ -23,6 +23,8 @@ pub(crate) const LINTERS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0"];
 pub(crate) const ACTIONLINT: Program = Program("actionlint", "actionlint=1.7.12");
 pub(crate) const HELM: Program = Program("helm", "kubernetes-helm=4.2.0");
 pub(crate) const MINIO: Program = Program("minio", "minio-server=2025.01.20");
+/// The Debian package of a registry for images, and its program.
+const REGISTRY: &str = "docker-registry";
 /// Marks an environment as complete. It cannot be renamed instead, because it contains its own path.
 const COMPLETE: &str = ".complete";
 
@@ -131,6 +133,17 @@ pub fn pypi(context: &Context, packages: &[&str]) -> Result<PathBuf> {
         let install = ["install", "--disable-pip-version-check", "--no-compile"];
         context.run(Command::new(folder.join("bin/pip")).args(install).args(packages))
     })
+}
+
+/// Unpacks Debian's registry in the target folder, once, and returns its program. An installation of the package would
+/// start a registry on all addresses of the machine.
+pub(crate) fn registry(context: &Context) -> Result<PathBuf> {
+    let programs = environment(context, "Debian", &[REGISTRY], |folder| {
+        fs::create_dir(folder)?;
+        let script = format!("apt-get download {REGISTRY} && dpkg-deb --extract ./*.deb . && mv usr/bin bin");
+        context.run(Command::new("sh").args(["-c", &script]).current_dir(folder))
+    })?;
+    Ok(programs.join(REGISTRY))
 }
 
 /// Returns the folder of an environment, which is named after the packages and their versions.

@@ -9,7 +9,7 @@ use zebu_testkit::ensemble::isolation;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
-use super::{ACTIONLINT, HELM, LINTERS, MINIO, downloads, find, is_installed, pypi};
+use super::{ACTIONLINT, HELM, LINTERS, MINIO, REGISTRY, downloads, find, is_installed, pypi, registry};
 use crate::harness::context::Context;
 
 /// The releases of [`Need::MavenZooKeeper`].
@@ -66,6 +66,8 @@ pub enum Need {
     Helm,
     /// MinIO, a store with the interface of S3.
     Minio,
+    /// A registry for images, and skopeo as its client.
+    Registry,
     /// The right to make network, mount and process namespaces.
     Namespaces,
     /// The right to make tunnel devices, by which links are delayed.
@@ -100,6 +102,7 @@ impl Need {
             Self::Packagers => "dpkg-deb, rpmbuild and readelf",
             Self::Helm => "Helm",
             Self::Minio => "MinIO",
+            Self::Registry => "skopeo, and the files of Debian's docker-registry",
             Self::Namespaces => "root or user namespaces, and unshare",
             Self::Tunnels => "the right to write /dev/net/tun",
         }
@@ -154,6 +157,7 @@ impl Need {
                 .all(|name| find(name).is_some()),
             Self::Helm => HELM.is_present(workspace),
             Self::Minio => MINIO.is_present(workspace),
+            Self::Registry => find("skopeo").is_some() && is_installed(workspace, &[REGISTRY]),
             Self::Namespaces => succeeds(isolation::unshare().arg("true")),
             Self::Tunnels => File::options().write(true).open("/dev/net/tun").is_ok(),
         }
@@ -169,6 +173,7 @@ impl Need {
             | Self::Minio
             | Self::Namespaces
             | Self::Tunnels => &[],
+            Self::Registry => &["skopeo"],
             Self::Shellcheck => &["shellcheck"],
             Self::Packagers => &["dpkg", "rpm", "binutils"],
             Self::Java => &["default-jdk-headless"],
@@ -251,6 +256,7 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
         Need::Actionlint => ACTIONLINT.install(context).map(drop),
         Need::Helm => HELM.install(context).map(drop),
         Need::Minio => MINIO.install(context).map(drop),
+        Need::Registry => registry(context).map(drop),
         _ => Ok(()),
     }
 }

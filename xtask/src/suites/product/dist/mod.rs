@@ -1,5 +1,6 @@
 //! `cargo xtask dist-test`, and its short form in `cargo xtask test`. The scenarios are the scripts in `dist/tests`.
 
+mod registry;
 mod systemd;
 
 use std::ffi::OsStr;
@@ -17,7 +18,14 @@ const KINDS: [Kind; 4] = [Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Wheel];
 const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
 
 /// What [`step`] needs.
-pub const NEEDS: &[Need] = &[Need::PythonLinters, Need::Shellcheck, Need::Actionlint, Need::Packagers];
+pub const NEEDS: &[Need] = &[
+    Need::PythonLinters,
+    Need::Shellcheck,
+    Need::Actionlint,
+    Need::Packagers,
+    Need::Helm,
+    Need::Registry,
+];
 
 /// Options of `cargo xtask dist-test`.
 #[derive(clap::Args)]
@@ -35,6 +43,8 @@ pub enum Part {
     Lint,
     /// Archive, packages and wheel serve from a temporary folder
     Unpacked,
+    /// `cargo xtask publish` to a registry on loopback
+    Publish,
     /// The programs serve with glibc 2.17; that of the other architecture in an emulator
     OldGlibc,
     /// Installation, upgrade and removal in containers with systemd (needs root)
@@ -54,7 +64,7 @@ pub fn step(context: &Context) -> Result<Tally> {
         arch: Vec::new(),
         zebu: vec![context.workspace().zebu_binary()],
     };
-    let parts = vec![Part::Lint, Part::Unpacked];
+    let parts = vec![Part::Lint, Part::Unpacked, Part::Publish];
     run(context, &Options { parts, programs })
 }
 
@@ -92,6 +102,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
                     check(script, scenario(context, out, script, &[]));
                 }
             }
+            Part::Publish => check("publish", registry::check(context)),
             Part::OldGlibc => {
                 for binary in &binaries {
                     check(
@@ -126,7 +137,7 @@ fn lint(context: &Context) -> Result<()> {
     }
     let actionlint = install::ACTIONLINT.install(context)?;
     context
-        .run(Command::new(actionlint).arg(".github/workflows/release.yml"))
+        .run(Command::new(actionlint).args(["release", "test"].map(|name| format!(".github/workflows/{name}.yml"))))
         .map(drop)
 }
 
