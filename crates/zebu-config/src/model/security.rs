@@ -95,6 +95,9 @@ pub struct Sasl {
     pub any_user_id: Option<String>,
     /// Whether clients and other servers can authenticate with DIGEST-MD5. The setting `fips-mode=true` turns it off.
     pub digest_md5: bool,
+    /// Whether only SASL users are served while the ACL of `/` was never set (`sasl.protectRoot`). `zebu serve` then
+    /// sets that ACL.
+    pub protects_root: bool,
     /// Kerberos.
     pub kerberos: Kerberos,
 }
@@ -131,6 +134,7 @@ impl Default for Sasl {
             super_password: None,
             any_user_id: None,
             digest_md5: true,
+            protects_root: false,
             kerberos: Kerberos::default(),
         }
     }

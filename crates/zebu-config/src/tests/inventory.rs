@@ -397,6 +397,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "java.security.auth.login.config" = "None" at sasl.jaas_file;
     "sasl.serverconfig" = "\"Server\"" at sasl.section;
     "SASLAuthenticationProvider.superPassword" = "None" at sasl.super_password;
+    "sasl.protectRoot" = "false" at sasl.protects_root;
     "letAnySaslUserDoX" = "None" at sasl.any_user_id;
     "sessionRequireClientSASLAuth" = "None" at auth.enforced_schemes;
     "java.security.krb5.conf" = "None" at sasl.kerberos.config_file;

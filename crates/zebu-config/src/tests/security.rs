@@ -170,6 +170,7 @@ const CHANGES: &[Change] = &[
     ("SASLAuthenticationProvider.superPassword=p", |c| {
         c.sasl.super_password = Some("p".into());
     }),
+    ("sasl.protectRoot=true", |c| c.sasl.protects_root = true),
     ("letAnySaslUserDoX=x", |c| c.sasl.any_user_id = Some("x".to_owned())),
     ("allowSaslFailedClients=true", |c| {
         c.auth.allow_sasl_failed_clients = true

@@ -258,7 +258,7 @@ impl Turn<'_> {
             self.submit();
             self.count_received();
             self.log_refusal(
-                "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth)",
+                "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth, sasl.protectRoot)",
             );
             self.refuse(frame.xid, ErrorCode::SessionClosedRequireSaslAuth);
             return (bytes.len(), Flow::Wait);
@@ -303,7 +303,9 @@ impl Turn<'_> {
     /// Returns whether to refuse a request because authentication is required and the client has not authenticated with
     /// an accepted scheme.
     fn must_authenticate(&self, frame: &RequestFrame<'_>) -> bool {
-        gate::lacks_required_id(&self.shared.config, &self.ids) && !op_has(frame.op, OpCode::proves_identity)
+        let (shared, ids) = (&self.shared, &self.ids);
+        (gate::lacks_required_id(&shared.config, ids) || gate::precedes_root_acl(shared, ids))
+            && !op_has(frame.op, OpCode::proves_identity)
     }
 
     /// Estimates how many bytes of child names or ACL entries the node thread would have to copy to answer a request.

@@ -79,6 +79,16 @@ pub(crate) fn lacks_required_id(config: &Config, ids: &[Id]) -> bool {
     schemes.is_some_and(|schemes| !ids.iter().any(|id| schemes.contains(&id.scheme)))
 }
 
+/// Returns whether `/` still waits for the ACL that `sasl.protectRoot` asks for, and that ACL would keep `ids` out.
+/// The caller must not hold the lock of the applied state.
+pub(crate) fn precedes_root_acl(shared: &Shared, ids: &[Id]) -> bool {
+    shared.config.sasl.protects_root
+        && !ids
+            .iter()
+            .any(|id| id.scheme == access::SASL || id.scheme == access::SUPER)
+        && (shared.replica.read().tree().node("/")).is_none_or(|root| root.stat().aversion == 0)
+}
+
 /// Admits a visitor if the console is open to them and a client port would let them in. Returns the identities that
 /// they would have there.
 pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> Result<Vec<Id>, Closed> {
@@ -90,7 +100,7 @@ pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> 
     }
     let proved = try_client_ports(shared, &visitor).await?;
     visitor.ids.extend(proved);
-    match lacks_required_id(config, &visitor.ids) {
+    match lacks_required_id(config, &visitor.ids) || precedes_root_acl(shared, &visitor.ids) {
         true => Err(Closed::NoLogin),
         false => Ok(visitor.ids),
     }
