@@ -8,18 +8,36 @@ set -eu
 umask 022
 system="$1" release="$2" out="$3" here="$(dirname "$0")"
 
-mkdir -p "$out"/volumes/{conf,data,datalog,logs} "$out"/full/opt/zebu/libexec
 # A new volume inherits the mode, so that any user id can write to it.
-chmod 777 "$out"/volumes/*
+install -d -m 777 "$out"/volumes/{conf,data,datalog,logs,bitnami{,/zookeeper{,/data}}} \
+  "$out"/{full,small}/var/lib/zookeeper{,/data,/log}
 
-cp -R "$release"/. "$out/full/opt/zebu"
-cp "$here/zkEnv.sh" "$out/full/opt/zebu/libexec"
-install -m 755 "$here/docker-entrypoint.sh" "$out/full"
+full="$out/full"
+mkdir -p "$full"/{opt/zebu/libexec,usr/bin} "$out"/{full,small}/opt/bitnami/zookeeper
+cp -R "$release"/. "$full/opt/zebu"
+for script in "$full"/opt/zebu/bin/*; do
+  chmod 755 "$script"
+  # Git for Windows checks a link out as a file that contains the name of its target.
+  if [ ! -L "$script" ] && [ "$(wc -c <"$script")" -lt 64 ]; then ln -sf "$(cat "$script")" "$script"; fi
+done
+cp "$here/zkEnv.sh" "$full/opt/zebu/libexec"
+install -m 755 "$here/docker-entrypoint.sh" "$full"
+
+# The paths by which files for Bitnami's and Confluent's images call scripts and mount a configuration.
+bitnami=opt/bitnami/scripts/zookeeper
+install -D -m 755 "$here/healthcheck.sh" "$full/$bitnami/healthcheck.sh"
+install -m 755 "$here/cub.sh" "$full/usr/bin/cub"
+for path in $bitnami/run.sh run.sh etc/confluent/docker/run; do install -D -m 755 "$here/run.sh" "$full/$path"; done
+for path in $bitnami/entrypoint.sh entrypoint.sh; do install -m 755 "$here/docker-entrypoint.sh" "$full/$path"; done
+ln -s /opt/zebu/bin/zookeeper-{shell,server-start,server-stop} "$full/usr/bin"
+ln -s /opt/zebu/bin /conf /logs "$full/opt/bitnami/zookeeper"
+ln -s /conf "$out/small/opt/bitnami/zookeeper"
 
 small="$out/small"
 install -D "$release/bin/zebu" "$small/opt/zebu/bin/zebu"
 find "$release" -maxdepth 1 -type f -exec cp -t "$small/opt/zebu" {} +
 install -D -m 644 "$here/zoo.cfg" "$small/conf/zoo.cfg"
+install -m 644 "$here/zoo.cfg" "$small/opt/zebu/zoo_default.cfg"
 install -d -m 1777 "$small/tmp"
 libraries=("$system"/lib/*-linux-gnu)
 for file in "${libraries[0]}"/{libc.so.6,libm.so.6,libdl.so.2,libpthread.so.0,librt.so.1,libgcc_s.so.1} \

@@ -23,10 +23,13 @@ while [ $# -gt 0 ]; do
   for part in system files; do
     tar --create --owner=0 --group=0 --directory "$scratch/$1/$part" . | podman import --quiet --arch "$1" - "localhost/$part:$1"
   done
+  {
+    printf 'FROM localhost/%s AS %s\n' "files:$1" assembled "system:$1" system
+    sed -n '/^FROM scratch AS small/,$p' "$here/../../Dockerfile"
+  } >"$scratch/Dockerfile"
   for stage in full small; do
     podman build --quiet --pull-never --layers=false --platform "linux/$1" --target "$stage" --manifest "zebu-$stage" \
-      --build-arg "SYSTEM=localhost/system:$1" --build-arg "ASSEMBLED=localhost/files:$1" \
-      --label "org.opencontainers.image.version=$version" --file "$here/../../Dockerfile" "$scratch/context"
+      --label "org.opencontainers.image.version=$version" --file "$scratch/Dockerfile" "$scratch/context"
   done
   shift 2
 done

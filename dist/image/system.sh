@@ -12,7 +12,7 @@ out="$2"
 mode=root
 [ "$EUID" = 0 ] || mode=chrootless
 mmdebstrap --mode=$mode --variant=extract --architectures="$1" --skip=essential/unlink --skip=cleanup/apt/cache \
-  --include=base-files,bash,ca-certificates,coreutils,dash,findutils,grep,gzip,hostname,libc-bin,mawk,netcat-openbsd,sed,tar,tzdata,util-linux,wget \
+  --include=base-files,bash,ca-certificates,coreutils,curl,dash,findutils,grep,gzip,hostname,libc-bin,mawk,netcat-openbsd,procps,sed,tar,tzdata,util-linux,wget \
   bookworm "$out"
 cd "$out"
 

@@ -1,11 +1,15 @@
 """The entry point of the full image, without a container."""
 
+import contextlib
 import json
 import os
+import re
+import subprocess
 
 import pytest
+from kazoo.exceptions import NoAuthError, SessionClosedRequireSaslError
 
-from tools import ROOT, ZEBU, Failed, run
+from tools import ROOT, ZEBU, Failed, run, session, until
 
 
 @pytest.fixture
@@ -65,8 +69,63 @@ def test_own_id_takes_the_place_of_the_default_id(enter):
     assert "myid" not in enter(ZOO_CFG_EXTRA="ownId=7", ZOO_SERVERS="server.7=localhost:2888:3888;2181")
 
 
+def test_own_id_among_the_arguments_takes_the_place_of_the_default_id(tmp_path):
+    folders = {f"ZOO_{name}_DIR": str(tmp_path) for name in ("CONF", "DATA", "DATA_LOG")}
+    check = ZEBU, "check-config", "-D", "ownId=7", tmp_path / "zoo.cfg"
+    run(ROOT / "dist/image/docker-entrypoint.sh", *check, env={**os.environ, **folders, "ZOO_PORT_NUMBER": "2181"})
+    assert (tmp_path / "zoo.cfg").exists() and not (tmp_path / "myid").exists()
+
+
 def test_tools_leave_a_new_volume_without_an_id(tmp_path):
     (tmp_path / "zebu").symlink_to(ZEBU)
     env = {**os.environ, "ZOO_CONF_DIR": str(tmp_path), "ZOO_DATA_DIR": str(tmp_path)}
     run(ROOT / "dist/image/docker-entrypoint.sh", tmp_path / "zebu", "restore", "--help", env=env)
     assert not (tmp_path / "myid").exists()
+
+
+@contextlib.contextmanager
+def server_with_logins(folder, **variables):
+    """Starts a server from Bitnami's variables on a free port, and yields its address."""
+    ready, logins = folder / "ready", {"ZOO_ENABLE_AUTH": "yes", "ZOO_SERVER_USERS": "app,ops", "ZOO_SERVER_PASSWORDS": "a,b"}
+    local = {"ZOO_PORT_NUMBER": "0", "ZOO_CFG_clientPortAddress": "127.0.0.1", "ZOO_ENABLE_ADMIN_SERVER": "no"}
+    folders = {f"ZOO_{name.upper()}_DIR": str(folder / name) for name in ("conf", "data", "data_log")}
+    env = {"PATH": os.environ["PATH"], "ZEBU": ZEBU, **folders, **local, **logins, **variables}
+    command = ROOT / "dist/image/docker-entrypoint.sh", ZEBU, "serve", "--ready-file", ready, folder / "conf/zoo.cfg"
+    with subprocess.Popen(command, env=env) as server:
+        try:
+            yield until("the server is ready", lambda: ready.read_text().strip(), seconds=60)
+        finally:
+            server.terminate()
+
+
+def test_bitnamis_logins_give_the_root_to_their_users(tmp_path):
+    with server_with_logins(tmp_path) as address:
+        with session(address, sasl_options={"mechanism": "DIGEST-MD5", "username": "ops", "password": "b"}) as client:
+            until("the ACL is set", lambda: client.exists("/").aversion == 1, seconds=60)
+            for path in "/", "/zookeeper", "/zookeeper/quota":
+                assert [tuple(acl.id) for acl in client.get_acls(path)[0]] == [("sasl", "app"), ("sasl", "ops")]
+            client.create("/open", b"value")
+        with session(address) as stranger:
+            assert stranger.get("/open")[0] == b"value"
+            with pytest.raises(NoAuthError):
+                stranger.create("/stranger")
+
+
+def test_stranger_is_refused_before_the_root_has_its_acl(tmp_path):
+    # Without DIGEST-MD5, the server cannot log in to set the ACL.
+    server = server_with_logins(tmp_path, ZOO_CFG_FIPS_MODE="true")
+    with server as address, session(address) as stranger, pytest.raises(SessionClosedRequireSaslError):
+        stranger.create("/stranger")
+
+
+def test_checkout_on_windows_has_unix_line_ends(tmp_path):
+    (tmp_path / ".gitattributes").write_bytes((ROOT / ".gitattributes").read_bytes())
+    (tmp_path / "script").write_bytes(b"line\n")
+    run("sh", "-ec", "git init; git add .; rm script; git -c core.autocrlf=true checkout script", cwd=tmp_path)
+    assert (tmp_path / "script").read_bytes() == b"line\n"
+
+
+def test_dockerfile_names_stages_and_images_as_podman_needs():
+    text = (ROOT / "Dockerfile").read_text()
+    defaults = re.findall(r"^ARG \w+=(\S+)", text, re.MULTILINE)
+    assert defaults and all("." in image.split("/")[0] and "/" in image for image in defaults)

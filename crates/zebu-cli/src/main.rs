@@ -12,7 +12,7 @@ use std::sync::LazyLock;
 use clap::{Parser, Subcommand};
 
 use commands::{
-    activity, backup, bench, check_config, doctor, ensemble, health, inspect, manual, past, pod, purge, repair,
+    activity, backup, bench, check_config, doctor, ensemble, enter, health, inspect, manual, past, pod, purge, repair,
     scripting, serve, shell, status, word,
 };
 
@@ -59,6 +59,8 @@ enum Command {
     Manual(manual::Command),
     #[command(subcommand, hide = true)]
     Pod(pod::Pod),
+    #[command(hide = true)]
+    Enter(enter::Enter),
 }
 
 fn main() -> ExitCode {
@@ -81,5 +83,6 @@ fn main() -> ExitCode {
         Command::Word(command) => command.run(),
         Command::Manual(command) => command.run(),
         Command::Pod(command) => command.run(),
+        Command::Enter(command) => command.run(),
     }
 }

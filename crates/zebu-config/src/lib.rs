@@ -28,11 +28,12 @@
 //! * A standalone server without a client port is refused; Java starts a server that no client can reach. If a member
 //!   of an ensemble has no client port, zebu opens a free port on the loopback address; Java opens none.
 //!
-//! Each folder imports only those after it: `load/`, `sources/`, `table/`, `model/`. Start reading in `table/`, which lists
+//! Each folder imports only those after it: `image/`, `load/`, `sources/`, `table/`, `model/`. Start reading in `table/`, which lists
 //! every key with its meaning and its parser. `sources/settings.rs` selects the effective value of a key that is set
 //! several times. `load/reading.rs` assembles the [`Config`] and checks values against each other. Loading opens no ports,
 //! and reads only configuration files, `myid`, and the names of data directories. [`dynamic_files`] writes the member list.
 
+pub mod image;
 mod load;
 mod model;
 mod sources;

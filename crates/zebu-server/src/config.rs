@@ -16,8 +16,6 @@
 //! ```
 
 pub use tracing::level_filters::LevelFilter;
-#[doc(hidden)]
-pub use zebu_config::tls_of_client;
 pub use zebu_config::{
     Admin, Audit, Auth, ClientTls, Config, ConfigError, ConnectionThrottle, ConsoleNodes, ContainerSweep,
     DigestAlgorithm, Ensemble, ExplainedSetting, Explanation, FourLetterWords, Kerberos, LargeRequests, Level, Limits,
@@ -25,6 +23,8 @@ pub use zebu_config::{
     QuorumSasl, QuorumTls, RequestThrottle, Sasl, Sessions, SettingState, SnapshotCompression, Spans, Storage,
     SuperDigest, SystemProperties, Znodes, explain,
 };
+#[doc(hidden)]
+pub use zebu_config::{image, jaas, tls_of_client};
 pub use zebu_proto::quorum::{QuorumConfig, Role};
 pub use zebu_proto::{Secret, Sid};
 pub use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};

@@ -6,6 +6,7 @@ pub(crate) mod bench;
 pub(crate) mod check_config;
 pub(crate) mod doctor;
 pub(crate) mod ensemble;
+pub(crate) mod enter;
 pub(crate) mod health;
 pub(crate) mod inspect;
 pub(crate) mod manual;

@@ -22,3 +22,32 @@ pub fn kerberos_settings(kerberos: &Kerberos) -> KerberosSettings {
 pub fn read(sasl: &Sasl, path: &Path) -> Result<JaasFile, JaasError> {
     JaasFile::read(path, &|name| sasl.property(name))
 }
+
+/// Splits users or passwords as Bitnami's image does, and at line breaks.
+#[must_use]
+pub fn list(text: &str) -> Vec<&str> {
+    let items = text.split([',', ';', ' ', '\r', '\n']);
+    items.filter(|item| !item.is_empty()).collect()
+}
+
+/// Returns the text of a section with users and passwords.
+///
+/// # Errors
+/// If a value is empty, or refers to a property, which JAAS has no way to escape.
+pub fn password_section<'a>(
+    name: &str,
+    options: impl IntoIterator<Item = (String, &'a str)>,
+) -> Result<String, String> {
+    let escape = |text: &str| {
+        let text = text.replace('\\', "\\\\").replace('"', "\\\"");
+        text.replace('\n', "\\n").replace('\r', "\\r")
+    };
+    let mut text = format!("{name} {{\n  org.apache.zookeeper.server.auth.DigestLoginModule required");
+    for (option, value) in options {
+        if value.is_empty() || value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
+            return Err(format!("{name}: {option:?} must neither be empty nor contain ${{...}}"));
+        }
+        text += &format!("\n  \"{}\"=\"{}\"", escape(&option), escape(value));
+    }
+    Ok(text + ";\n};\n")
+}

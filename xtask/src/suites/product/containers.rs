@@ -12,7 +12,13 @@ use crate::harness::launch::Suite;
 use crate::tasks::dist::images::{IMAGE_PROGRAMS, image};
 use crate::tasks::dist::{self, VERSION};
 
-const PYTHON: &[&str] = &["kazoo==2.11.0", "pytest==9.2.0", "pyyaml==6.0.5", "ruff==0.17.8"];
+const PYTHON: &[&str] = &[
+    "kazoo==2.11.0",
+    "pure-sasl==0.6.2",
+    "pytest==9.2.0",
+    "pyyaml==6.0.5",
+    "ruff==0.17.8",
+];
 const CLUSTER: &[&str] = &[
     "kubernetes-server=1.34.3",
     "kubernetes-node=1.34.3",
@@ -88,7 +94,14 @@ fn long(context: &Context, options: &Options) -> Result<Tally> {
     let mut command = process::Command::new(workspace.interop_source("containers").join("isolate.sh"));
     command
         .args([scratch.path(), &logs])
-        .args(["pytest", "test_images.py", "test_pods.py", "-k", &options.only])
+        .args([
+            "pytest",
+            "test_images.py",
+            "test_dialects.py",
+            "test_pods.py",
+            "-k",
+            &options.only,
+        ])
         .env("PATH", env::join_paths(folders)?)
         .env("JARS", JavaVersion::Maven39.maven_folder(workspace));
     if let Some(chart) = &options.bitnami {

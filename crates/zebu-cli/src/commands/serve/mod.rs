@@ -1,5 +1,6 @@
 //! `zebu serve`: run a server.
 
+mod root_acl;
 mod systemd;
 
 use std::io::{IsTerminal, Write};
@@ -12,6 +13,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
 use zebu_server::{ExitCode as ServerExit, Server};
 
+use self::root_acl::RootAcl;
 use self::systemd::Systemd;
 use crate::common::log::Log;
 use crate::common::options::Defines;
@@ -101,11 +103,21 @@ impl Serve {
                 return exit(ServerExit::InvalidInvocation);
             }
         };
+        let root_acl = match RootAcl::of(&config) {
+            Ok(root_acl) => root_acl,
+            Err(error) => {
+                tracing::error!(target: TARGET, "{error}");
+                return exit(ServerExit::InvalidInvocation);
+            }
+        };
         raise_descriptor_limit();
         let ports = [config.client, config.secure_client];
         match Server::start(config) {
             Ok(server) => {
                 let server = started.get_or_init(|| server);
+                if let Some(Err(error)) = root_acl.map(|acl| acl.set_soon(server.client_address())) {
+                    tracing::error!(target: TARGET, "cannot start the thread for sasl.protectRoot: {error}");
+                }
                 log_ports(ports, server);
                 self.serve(server, systemd)
             }

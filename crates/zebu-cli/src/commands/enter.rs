@@ -1,0 +1,233 @@
+//! `zebu enter`: the entry point of both images.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::error::Error;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, chown, lchown};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
+use std::{env, fs};
+
+use clap::Args;
+use rustix::process::{Gid, Uid, geteuid};
+use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+use zebu_proto::text;
+use zebu_server::config::image::{Dialect, Plan, Reads, Volumes};
+
+use crate::common::exit_codes::{INVALID_ARGUMENTS, fail};
+
+/// Scripts that call the entry point themselves, after the command around them has set its variables.
+const CALLERS: [&str; 4] = [
+    "/etc/confluent/docker/run",
+    "/opt/bitnami/scripts/zookeeper/entrypoint.sh",
+    "/opt/bitnami/scripts/zookeeper/run.sh",
+    "/run.sh",
+];
+
+/// Write zoo.cfg and myid from the container's variables, and become COMMAND.
+#[derive(Args)]
+pub(crate) struct Enter {
+    #[arg(required = true, last = true)]
+    command: Vec<OsString>,
+}
+
+/// The ids with which the server runs.
+struct Account {
+    user: u32,
+    group: u32,
+    other_groups: Vec<u32>,
+}
+
+impl Enter {
+    pub(crate) fn run(&self) -> ExitCode {
+        let Err(error) = self.enter();
+        fail(INVALID_ARGUMENTS.0, error)
+    }
+
+    fn enter(&self) -> Result<Infallible, Box<dyn Error>> {
+        let (program, arguments) = self.command.split_first().ok_or("the command is missing")?;
+        let name = Path::new(program).file_name().and_then(OsStr::to_str);
+        let verb = arguments.first().and_then(|it| it.to_str());
+        let file = config_argument(name, arguments);
+        // The checking commands have their own messages and exit codes for anything that is no file.
+        let has_config = file.as_ref().is_some_and(|it| it.is_file() || it.ends_with("zoo.cfg"));
+        let is_tool = match name {
+            Some("zebu") if matches!(verb, Some("check-config" | "doctor")) => !has_config,
+            Some("zebu") => verb != Some("serve"),
+            Some("zkCli.sh" | "zookeeper-shell" | "zookeeper-shell.sh" | "cub") => true,
+            _ => self.command.iter().any(|word| names_a_caller(word)),
+        };
+        let mut command = Command::new(program);
+        // Tools such as `zebu restore` must find the volume as it is.
+        if is_tool {
+            return Err(replace_process(command.args(arguments)));
+        }
+        let reads = match &file {
+            Some(file) => Reads::File(file),
+            None if name == Some("zebu") => Reads::Nothing,
+            None => Reads::Usual,
+        };
+        let plan = Plan::new(&environment(), reads, &defines(arguments), &Volumes::of_process())?;
+        for warning in &plan.warnings {
+            let _ = writeln!(io::stderr(), "warning: {warning}");
+        }
+        if program == "zkServer.sh" && geteuid().is_root() {
+            leave_root(&plan)?;
+        }
+        if name == Some("zkServer.sh") || name == Some("zebu") && verb == Some("serve") {
+            plan.check_folders()?;
+        }
+        command.envs(plan.jvm_flags.as_ref().map(|flags| ("JVMFLAGS", flags)));
+        let usual = plan.config.clone();
+        let config = plan.write()?;
+        let moved = |word: &OsString| {
+            if *word == usual {
+                config.clone().into()
+            } else {
+                word.clone()
+            }
+        };
+        Err(replace_process(command.args(arguments.iter().map(moved))))
+    }
+}
+
+fn replace_process(command: &mut Command) -> Box<dyn Error> {
+    let error = command.exec();
+    format!("cannot run {}: {error}", command.get_program().display()).into()
+}
+
+fn environment() -> BTreeMap<String, String> {
+    let decode = |it: OsString| {
+        it.into_string()
+            .unwrap_or_else(|it| text::decode(it.as_encoded_bytes()))
+    };
+    env::vars_os()
+        .map(|(name, value)| (decode(name), decode(value)))
+        .collect()
+}
+
+fn names_a_caller(argument: &OsStr) -> bool {
+    let separates = |c: char| c.is_whitespace() || ";&|'\"".contains(c);
+    argument
+        .to_string_lossy()
+        .split(separates)
+        .any(|word| CALLERS.contains(&word))
+}
+
+/// Returns the values of `-D NAME=VALUE` and `-DNAME=VALUE`.
+fn defines(arguments: &[OsString]) -> Vec<String> {
+    let mut words = arguments.iter().map(|word| word.to_string_lossy());
+    let mut defines = Vec::new();
+    while let Some(word) = words.next() {
+        match word.strip_prefix("-D") {
+            Some("") => defines.extend(words.next().map(String::from)),
+            define => defines.extend(define.map(String::from)),
+        }
+    }
+    defines
+}
+
+/// Returns the configuration file among the arguments of a program that starts a server.
+fn config_argument(program: Option<&str>, arguments: &[OsString]) -> Option<PathBuf> {
+    let words = || arguments.iter().map(Path::new);
+    match program? {
+        "zebu" => {
+            let after_others = words().zip(words().skip(1));
+            let takes_value = |word: &Path| word == "-D" || word == "--ready-file";
+            let mut free = after_others.filter(|(before, _)| !takes_value(before));
+            free.find(|(_, word)| !word.to_string_lossy().starts_with('-'))
+                .map(|(_, word)| word.to_owned())
+        }
+        "zkServer.sh" if words().next()? == "--config" => {
+            Some(words().nth(1)?.join(words().nth(3).unwrap_or(Path::new("zoo.cfg"))))
+        }
+        "zkServer.sh" => words().nth(1).filter(|it| it.components().count() > 1).map(Into::into),
+        "zookeeper-server-start" | "zookeeper-server-start.sh" => words().next_back().map(Into::into),
+        _ => None,
+    }
+}
+
+/// Continues as the user that the replaced image has, so that this image can open the volumes again.
+fn leave_root(plan: &Plan) -> Result<(), String> {
+    let folders = [&plan.data_dir, &plan.data_log_dir];
+    let account = |user, group| Account {
+        user,
+        group,
+        other_groups: Vec::new(),
+    };
+    // Errors of `chown` are ignored, because some file systems have no owners. A check of the folders follows.
+    let account = match (plan.dialect, fs::metadata(plan.data_dir.join("version-2"))) {
+        (Dialect::Official, _) => {
+            let Some(account) = Account::named("zookeeper") else {
+                return Ok(());
+            };
+            for name in ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_LOG_DIR"] {
+                let Some(folder) = env::var_os(name) else { continue };
+                let _ = fs::create_dir_all(&folder);
+                give_tree(Path::new(&folder), account.user);
+            }
+            account
+        }
+        (_, Ok(data)) => account(data.uid(), data.gid()),
+        (Dialect::Bitnami, Err(_)) => account(1001, 0),
+        (Dialect::Confluent, Err(_)) => account(1000, 1000),
+    };
+    for folder in folders {
+        let _ = fs::create_dir_all(folder);
+        let is_open = fs::metadata(folder).is_ok_and(|it| it.mode() & 0o002 != 0);
+        if !is_open && !folder.join("version-2").exists() {
+            let _ = chown(folder, Some(account.user), None);
+        }
+    }
+    account.assume().map_err(|error| {
+        let user = account.user;
+        format!("cannot change from root to user {user}: {error}; run the container as this user")
+    })
+}
+
+/// Gives a folder and its contents to `user`, without following links.
+fn give_tree(folder: &Path, user: u32) {
+    let _ = chown(folder, Some(user), None);
+    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+        match entry.file_type() {
+            Ok(kind) if kind.is_dir() => give_tree(&entry.path(), user),
+            _ => drop(lchown(entry.path(), Some(user), None)),
+        }
+    }
+}
+
+impl Account {
+    /// Looks a user up in the image's files, where images that are built on it may have changed the ids.
+    fn named(name: &str) -> Option<Self> {
+        let [users, groups] = ["/etc/passwd", "/etc/group"].map(|path| fs::read_to_string(path).unwrap_or_default());
+        let line = users
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+        let mut ids = line.split(':').skip(1).map(|id| id.parse().ok());
+        let other_groups = groups.lines().filter_map(|line| {
+            let mut fields = line.split(':').skip(2);
+            let (id, members) = (fields.next()?, fields.next()?);
+            id.parse().ok().filter(|_| members.split(',').any(|it| it == name))
+        });
+        Some(Self {
+            user: ids.next()??,
+            group: ids.next()??,
+            other_groups: other_groups.collect(),
+        })
+    }
+
+    /// Changes the ids of this thread, which is the only one.
+    fn assume(&self) -> io::Result<()> {
+        if self.user == 0 {
+            return Ok(());
+        }
+        let (user, group) = (Uid::from_raw(self.user), Gid::from_raw(self.group));
+        let groups: Vec<_> = self.other_groups.iter().copied().map(Gid::from_raw).collect();
+        set_thread_groups(&groups)?;
+        set_thread_res_gid(group, group, group)?;
+        Ok(set_thread_res_uid(user, user, user)?)
+    }
+}

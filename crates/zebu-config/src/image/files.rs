@@ -1,0 +1,108 @@
+//! Writes the files of a [`Plan`].
+
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{Access, access};
+
+use super::volumes::LOG_MARK;
+use super::{JAAS_FILE, JAAS_KEY, Plan, Refusal};
+use crate::sources::replace::{beside, remove, replace};
+use crate::table::is_secret;
+
+/// The only writable place in a read-only container. The image's `libexec/zkEnv.sh` looks there too.
+const MEMORY: &str = "/dev/shm";
+
+impl Plan {
+    /// Checks that this process can write the data, unless a file of the user names the folders. The server checks those.
+    ///
+    /// # Errors
+    /// If a folder is not writable, or cannot be created.
+    pub fn check_folders(&self) -> Result<(), Refusal> {
+        for folder in [&self.data_dir, &self.data_log_dir] {
+            let inner = folder.join("version-2");
+            let refused = [folder, &inner].into_iter().find(|it| !is_writable(it));
+            if let Some(folder) = refused.filter(|_| self.lines.is_some()) {
+                let why = format!(
+                    "is not writable for user {}; mount a writable volume there, or run the container as its owner",
+                    rustix::process::geteuid().as_raw()
+                );
+                return Err(Refusal::new(&folder.display().to_string(), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes `zoo.cfg` and `myid` unless they exist, and the JAAS file. Returns where `zoo.cfg` is.
+    ///
+    /// # Errors
+    /// If a file cannot be written.
+    pub fn write(mut self) -> Result<PathBuf, Refusal> {
+        let usual = self.config.parent().unwrap_or(Path::new("."));
+        let is_in_memory = self.lines.is_some() && !is_writable(usual);
+        let folder = match is_in_memory {
+            true => Path::new(MEMORY).join(usual.strip_prefix("/").unwrap_or(usual)),
+            false => usual.to_owned(),
+        };
+        let set_mode = |mode| at(&folder, |it| fs::set_permissions(it, Permissions::from_mode(mode)));
+        if self.lines.is_some() {
+            at(&folder, |it| fs::create_dir_all(it))?;
+        }
+        if is_in_memory {
+            set_mode(0o755)?;
+        }
+        let (config, jaas_file) = (folder.join("zoo.cfg"), folder.join(JAAS_FILE));
+        if let Some(text) = &self.jaas {
+            at(&jaas_file, |it| write_whole(it, text, 0o600))?;
+        }
+        if let Some(lines) = &mut self.lines {
+            if self.jaas.is_some() {
+                lines.suggest(None, JAAS_KEY, &jaas_file.to_string_lossy());
+            }
+            let has_secret = lines.0.keys().any(|key| is_secret(key));
+            let mode = if has_secret { 0o600 } else { 0o644 };
+            at(&config, |it| write_whole(it, &lines.text(), mode))?;
+        }
+        if is_in_memory {
+            // This folder does not outlive the container. A server that cannot write to it keeps a changed list of
+            // members with its data.
+            set_mode(0o555)?;
+        }
+        let id = self.new_id.map(|id| ("myid", format!("{id}\n")));
+        let mark = self.needs_log_mark.then(|| (LOG_MARK, String::new()));
+        for (name, text) in id.into_iter().chain(mark) {
+            let path = self.data_dir.join(name);
+            if !path.exists() && is_writable(&self.data_dir) {
+                at(&self.data_dir, |it| fs::create_dir_all(it))?;
+                at(&path, |it| replace(it, text.as_bytes(), None))?;
+            }
+        }
+        Ok(config)
+    }
+}
+
+/// Returns whether `folder` is writable, or can be created.
+fn is_writable(folder: &Path) -> bool {
+    let existing = folder.ancestors().find(|it| it.exists()).unwrap_or(Path::new("."));
+    existing.is_dir() && access(existing, Access::WRITE_OK).is_ok()
+}
+
+/// Writes a file so that a killed container leaves no half of it, and so that it never has another mode.
+fn write_whole(path: &Path, text: &str, mode: u32) -> io::Result<()> {
+    let temporary = beside(path, ".tmp");
+    remove(&temporary)?;
+    let mut file = OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(mode)
+        .open(&temporary)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(temporary, path)
+}
+
+fn at(path: &Path, change: impl FnOnce(&Path) -> io::Result<()>) -> Result<(), Refusal> {
+    change(path).map_err(|error| Refusal::new(&path.display().to_string(), format!("cannot be written: {error}")))
+}

@@ -1,0 +1,284 @@
+//! Reads the variables of three container images: the official one, Bitnami's and Confluent's.
+//!
+//! `table.rs` has the meaning of each variable. A variable that concerns members, data or protection is either followed
+//! or refused by name. [`Plan::new`] decides and changes nothing; [`Plan::write`] writes the files.
+
+mod files;
+mod lines;
+mod logins;
+mod table;
+#[cfg(test)]
+mod tests;
+mod variables;
+mod volumes;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use self::lines::Lines;
+use self::variables::Variables;
+pub use self::volumes::Volumes;
+use crate::model::one_line::OneLine;
+use crate::sources::system::SystemProperties;
+use crate::sources::text::TextFile;
+
+const JAAS_KEY: &str = "java.security.auth.login.config";
+/// Bitnami's name, which users of that image write into `JVMFLAGS`.
+const JAAS_FILE: &str = "zoo_jaas.conf";
+/// A copy of the small image's own `/conf/zoo.cfg`, which tells that file from one of the user.
+const SHIPPED: &str = "/opt/zebu/zoo_default.cfg";
+
+/// The image that a container's variables and volumes were meant for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// The official image, and zebu's own.
+    Official,
+    /// Bitnami's image.
+    Bitnami,
+    /// Confluent's image.
+    Confluent,
+}
+
+/// Why a container must not start. The text contains no secret.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {}", OneLine(subject), OneLine(why))]
+pub struct Refusal {
+    /// A variable or a file.
+    subject: String,
+    why: String,
+}
+
+impl Refusal {
+    fn new(subject: &str, why: impl Display) -> Self {
+        let (subject, why) = (subject.to_owned(), why.to_string());
+        Self { subject, why }
+    }
+}
+
+/// The configuration that the container's command reads.
+#[derive(Clone, Copy, Debug)]
+pub enum Reads<'a> {
+    /// `zoo.cfg` in the folder `ZOO_CONF_DIR`.
+    Usual,
+    /// This file, which may be the usual one.
+    File(&'a Path),
+    /// No file.
+    Nothing,
+}
+
+/// What a container needs before its server can start.
+pub struct Plan {
+    /// The image that the container was meant for.
+    pub dialect: Dialect,
+    /// The usual place of `zoo.cfg`.
+    pub config: PathBuf,
+    /// The folder of the snapshots.
+    pub data_dir: PathBuf,
+    /// The folder of the transaction log.
+    pub data_log_dir: PathBuf,
+    /// One line for each variable without effect.
+    pub warnings: Vec<String>,
+    /// The contents of the file that `JVMFLAGS_FILE` names.
+    pub jvm_flags: Option<String>,
+    /// The lines for `zoo.cfg`; `None` if an existing file is used.
+    lines: Option<Lines>,
+    jaas: Option<String>,
+    /// The id for a data folder without `myid`.
+    new_id: Option<i64>,
+    needs_log_mark: bool,
+}
+
+impl Plan {
+    /// Decides what becomes of the variables in `environment`. `defines` are the values of the command's `-D` options.
+    ///
+    /// # Errors
+    /// If a variable is invalid, or concerns members, data or protection and cannot be followed.
+    pub fn new(
+        environment: &BTreeMap<String, String>,
+        reads: Reads<'_>,
+        defines: &[String],
+        volumes: &Volumes,
+    ) -> Result<Self, Refusal> {
+        let variables = Variables::pick(environment)?;
+        let mut warnings = Vec::new();
+        let mut lines = Lines::read(&variables, &mut warnings)?;
+        let jaas = logins::jaas(&variables)?;
+        let folder = variables.get("ZOO_CONF_DIR").unwrap_or("/conf");
+        let config = volumes.path(folder).join("zoo.cfg");
+        let options = jvm_options(environment, &variables, defines);
+        let spoken = variables.dialect();
+        let has_wishes = spoken.is_some() || !lines.0.is_empty() || variables.id()?.is_some();
+        let is_shipped = fs::read(volumes.path(SHIPPED)).is_ok_and(|it| fs::read(&config).is_ok_and(|own| own == it));
+        let is_replaced = is_shipped && (has_wishes || volumes.folders(None, &lines)?.dialect != Dialect::Official);
+        let file = match reads {
+            Reads::Nothing => Some(("no file".to_owned(), BTreeMap::new())),
+            Reads::File(path) if !is_same_file(path, &config) => Some(read(path)?),
+            Reads::Usual | Reads::File(_) => (config.exists() && !is_replaced).then(|| read(&config)).transpose()?,
+        };
+        let mut plan = Self {
+            dialect: spoken.unwrap_or(Dialect::Official),
+            data_dir: volumes.path(lines.value("dataDir").unwrap_or(Dialect::Official.data_dir())),
+            data_log_dir: volumes.path(lines.value("dataLogDir").unwrap_or(Dialect::Official.log_dir())),
+            config,
+            warnings,
+            jvm_flags: variables.get("JVMFLAGS").map(str::to_owned),
+            lines: None,
+            jaas: None,
+            new_id: None,
+            needs_log_mark: false,
+        };
+        let in_file = |key: &str| file.as_ref().and_then(|(_, pairs)| pairs.get(key));
+        let named_jaas = options.get(JAAS_KEY).or(in_file(JAAS_KEY)).map(String::as_str);
+        plan.add_logins(&variables, jaas, named_jaas.or(lines.value(JAAS_KEY)))?;
+        let has_own_id = options.contains_key("ownId") || lines.value("ownId").is_some() || in_file("ownId").is_some();
+        let has_default_id = match &file {
+            Some((name, pairs)) => {
+                lines.compare((name, pairs), &mut plan.warnings)?;
+                // Only the full image has the official one's default id.
+                plan.follow_file(pairs, volumes) && !volumes.path(SHIPPED).exists()
+            }
+            None => {
+                let folders = volumes.folders(spoken, &lines)?;
+                lines.suggest(None, "dataDir", &folders.data);
+                lines.suggest(None, "dataLogDir", &folders.log);
+                (plan.data_dir, plan.data_log_dir) = (volumes.path(folders.data), volumes.path(folders.log));
+                (plan.dialect, plan.needs_log_mark) = (folders.dialect, folders.needs_log_mark);
+                true
+            }
+        };
+        if !has_own_id || variables.id()?.is_some() {
+            plan.add_id(&variables, &lines, has_default_id)?;
+        }
+        if file.is_none() {
+            add_defaults(&mut lines, plan.dialect, &variables, &options);
+            lines.check_key_store(&options)?;
+            lines.check()?;
+            plan.lines = Some(lines);
+        }
+        Ok(plan)
+    }
+
+    /// Takes the folders from an existing file. Returns whether its data folder is one that an image gives a `myid`.
+    fn follow_file(&mut self, pairs: &BTreeMap<String, String>, volumes: &Volumes) -> bool {
+        let Some(data) = pairs.get("dataDir") else { return false };
+        let home = Dialect::ALL
+            .into_iter()
+            .find(|it| Path::new(data) == Path::new(it.data_dir()));
+        let is_usual = home.is_some() || volumes.path(data) == self.data_dir;
+        if home == Some(Dialect::Bitnami) {
+            self.dialect = Dialect::Bitnami;
+        }
+        self.data_dir = volumes.path(data);
+        self.data_log_dir = volumes.path(pairs.get("dataLogDir").unwrap_or(data));
+        is_usual
+    }
+
+    /// `named` is the JAAS file that other settings name.
+    fn add_logins(
+        &mut self,
+        variables: &Variables,
+        jaas: Option<(&str, String)>,
+        named: Option<&str>,
+    ) -> Result<(), Refusal> {
+        let Some((asker, text)) = jaas else {
+            let name = "ZOOKEEPER_SASL_ENABLED";
+            return match variables.switch(name)? == Some(true) && named.is_none() {
+                true => Err(variables.refuse(name, format!("needs -D{JAAS_KEY}=FILE in KAFKA_OPTS"))),
+                false => Ok(()),
+            };
+        };
+        let path = self.config.with_file_name(JAAS_FILE);
+        let is_users_own = fs::read(&path).is_ok_and(|bytes| !bytes.starts_with(logins::MARK.as_bytes()));
+        let other = named.filter(|named| !named.ends_with(JAAS_FILE));
+        if let Some(other) = other.or(is_users_own.then_some(JAAS_FILE)) {
+            let why = format!("makes a JAAS file, but there is also {other}; remove the variable or the file");
+            return Err(variables.refuse(asker, why));
+        }
+        self.jaas = Some(text);
+        Ok(())
+    }
+
+    fn add_id(&mut self, variables: &Variables, lines: &Lines, has_default: bool) -> Result<(), Refusal> {
+        let path = self.data_dir.join("myid");
+        let Some((name, id)) = variables.id()? else {
+            let is_listed = variables.get("ZOOKEEPER_SERVERS").is_some();
+            if is_listed && lines.servers().count() > 1 && !path.exists() {
+                return Err(variables.refuse("ZOOKEEPER_SERVERS", "needs ZOOKEEPER_SERVER_ID"));
+            }
+            self.new_id = (has_default && (is_listed || self.dialect != Dialect::Confluent)).then_some(1);
+            return Ok(());
+        };
+        let text = zebu_proto::text::decode(&fs::read(&path).unwrap_or_default());
+        let stored = text.lines().next().and_then(|line| line.trim().parse::<i64>().ok());
+        if let Some(stored) = stored.filter(|stored| *stored != id) {
+            let why = format!(
+                "is {id}, but by {} the data belongs to server {stored}; attach this server's own volume, or correct the id",
+                path.display()
+            );
+            return Err(variables.refuse(name, why));
+        }
+        self.new_id = Some(id);
+        Ok(())
+    }
+}
+
+/// Completes the lines. `options` are the `-D` options, which a line would override.
+fn add_defaults(lines: &mut Lines, dialect: Dialect, variables: &Variables, options: &BTreeMap<String, String>) {
+    for (key, value) in table::defaults(dialect).iter().chain(table::DEFAULTS) {
+        let is_file_only = crate::table::by_key(key).is_some_and(crate::table::Key::is_read_from_file_only);
+        if is_file_only || !options.contains_key(*key) {
+            lines.suggest(None, key, value);
+        }
+    }
+    if lines.value("dynamicConfigFile").is_some() {
+        return;
+    }
+    let is_listed = variables.get("ZOO_SERVERS").is_some() || variables.get("ZOOKEEPER_SERVERS").is_some();
+    if dialect == Dialect::Official && !is_listed {
+        let id = variables.id().ok().flatten().map_or(1, |(_, id)| id);
+        let port = lines.value("clientPort").map_or(";2181", |_| "");
+        lines.suggest(None, &format!("server.{id}"), &format!("localhost:2888:3888{port}"));
+    }
+    let is_in_list = lines.servers().any(|(_, line)| line.value.contains(';'));
+    // Only Bitnami's image opens a plain port beside the one for TLS without being asked.
+    if !is_in_list && (dialect == Dialect::Bitnami || lines.value("secureClientPort").is_none()) {
+        lines.suggest(None, "clientPort", "2181");
+    }
+}
+
+/// Returns the `-D` options of the environment and the command, without the prefix `zookeeper.`.
+fn jvm_options(
+    environment: &BTreeMap<String, String>,
+    variables: &Variables,
+    defines: &[String],
+) -> BTreeMap<String, String> {
+    let variable = |name: &str| variables.get(name).or(environment.get(name).map(String::as_str));
+    let mut properties = SystemProperties::from_environment(|name| variable(name).map(str::to_owned));
+    for define in defines {
+        properties.add_argument(define);
+    }
+    let properties = properties.collect(None).list.into_iter();
+    properties
+        .map(|it| (it.name.trim_start_matches(crate::table::PREFIX).to_owned(), it.value))
+        .collect()
+}
+
+/// Compares by the folders, because the file may not exist yet.
+fn is_same_file(first: &Path, second: &Path) -> bool {
+    let folder = |path: &Path| path.parent()?.canonicalize().ok();
+    first == second
+        || first.file_name() == second.file_name() && folder(first).is_some_and(|it| Some(it) == folder(second))
+}
+
+/// Returns the name and the pairs of a configuration file.
+fn read(path: &Path) -> Result<(String, BTreeMap<String, String>), Refusal> {
+    let name = path.display().to_string();
+    if path.is_dir() {
+        let why = "is a folder; container engines create one when the file to mount does not exist";
+        return Err(Refusal::new(&name, why));
+    }
+    let file = TextFile::read(path, &mut Vec::new()).map_err(|error| Refusal::new("configuration", error))?;
+    Ok((name, file.pairs.into_iter().map(|it| (it.key, it.value)).collect()))
+}

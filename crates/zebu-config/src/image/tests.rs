@@ -1,0 +1,343 @@
+//! Tests what becomes of variables and volumes, in a folder that stands for the container's root.
+
+use std::fmt::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
+
+use zebu_sasl::JaasFile;
+use zebu_testkit::generated_page;
+
+use super::table::{Effect, GROUPS, rows};
+use super::*;
+
+struct Container {
+    root: tempfile::TempDir,
+    mountinfo: String,
+}
+
+impl Container {
+    /// Has the image's anonymous volumes, and volumes of the user at `mounts`.
+    fn new(mounts: &[&str]) -> Self {
+        let anonymous = ["/data", "/datalog"].map(|point| (format!("/docker/volumes/{}/_data", "a".repeat(64)), point));
+        let anonymous = anonymous.into_iter().filter(|(_, point)| !mounts.contains(point));
+        let all = anonymous.chain(
+            mounts
+                .iter()
+                .map(|point| ("/docker/volumes/zk/_data".to_owned(), *point)),
+        );
+        let lines = all.map(|(source, point)| format!("7 1 8:1 {source} {point} rw - ext4 /dev/a rw\n"));
+        Self {
+            root: tempfile::tempdir().unwrap(),
+            mountinfo: lines.collect(),
+        }
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.root.path().join(path.trim_start_matches('/'))
+    }
+
+    fn with(self, path: &str, text: &str) -> Self {
+        fs::create_dir_all(self.path(path).parent().unwrap()).unwrap();
+        fs::write(self.path(path), text).unwrap();
+        self
+    }
+
+    /// `variables` has `NAME=VALUE` between bars.
+    fn plan(&self, variables: &str) -> Result<Plan, String> {
+        let all = format!("ZOO_DATA_DIR=/data|ZOO_DATA_LOG_DIR=/datalog|{variables}");
+        let pairs = all.split('|').filter_map(|it| it.split_once('='));
+        let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let volumes = Volumes::new(self.root.path().to_owned(), &self.mountinfo);
+        Plan::new(&environment, Reads::Usual, &[], &volumes).map_err(|refusal| refusal.to_string())
+    }
+
+    /// Starts the container, and checks that `zoo.cfg` has the lines between the bars, and no key that follows a `!`.
+    #[track_caller]
+    fn check(&self, variables: &str, expected: &str) {
+        let text = fs::read_to_string(self.plan(variables).unwrap().write().unwrap()).unwrap();
+        for line in expected.split('|') {
+            match line.strip_prefix('!') {
+                Some(key) => assert!(!text.lines().any(|it| it.starts_with(key)), "{key} in\n{text}"),
+                None => assert!(text.lines().any(|it| it == line), "no {line} in\n{text}"),
+            }
+        }
+        assert!(self.plan(variables).is_ok(), "a restart must work too");
+    }
+
+    #[track_caller]
+    fn refuses(&self, variables: &str, name: &str) {
+        let Err(text) = self.plan(variables) else {
+            panic!("{variables} is accepted")
+        };
+        assert!(
+            text.starts_with(&format!("{name}: ")) && !text.contains("hunter2"),
+            "{text}"
+        );
+    }
+}
+
+const LOGINS: &str = "ZOO_ENABLE_AUTH=yes|ZOO_SERVER_USERS=app|ZOO_SERVER_PASSWORDS=hunter2";
+
+#[test]
+fn variables_of_each_image_become_settings() {
+    for (variables, expected) in [
+        (
+            "",
+            "server.1=localhost:2888:3888;2181|dataDir=/data|dataLogDir=/datalog|syncLimit=2|!clientPort",
+        ),
+        (
+            "ZOO_PORT=2182|ZOO_SERVERS=server.1=a:1:2 server.2=b:1:2",
+            "clientPort=2182|server.2=b:1:2",
+        ),
+        ("ZOO_SERVERS=server.1=a:1:2", "clientPort=2181"),
+        ("ZOO_PORT=2182|ZOO_SERVERS=server.1=a:1:2;2181", "!clientPort"),
+        (
+            "ZOO_SERVERS=server.1=a:1:2|ZOO_CFG_EXTRA=secureClientPort=1",
+            "!clientPort",
+        ),
+        (
+            "ZOO_SERVER_ID=2|ZOO_SERVERS=a:1:2,0.0.0.0:1:2; c:1:2",
+            "server.2=0.0.0.0:1:2;2181|server.3=c:1:2;2181",
+        ),
+        (
+            "ZOO_PORT_NUMBER=9|ZOO_SERVERS=a:1:2::1\n[::1]:1:2:observer::7 c:1:2::3",
+            "server.7=[::1]:1:2:observer;9",
+        ),
+        (
+            "ZOO_SERVER_ID=3|ZOO_SERVERS=0.0.0.0:2888:3888",
+            "clientPort=2181|syncLimit=5|!server.",
+        ),
+        (
+            "ZOO_TICK_TIME=1|ZOO_CFG_tickTime=2|ZOO_CFG_LOCAL_SESSIONS_ENABLED=true",
+            "tickTime=2|localSessionsEnabled=true",
+        ),
+        (
+            "ZOO_ENABLE_PROMETHEUS_METRICS=yes|ZOO_PROMETHEUS_METRICS_PORT_NUMBER=9141",
+            "metricsProvider.httpPort=9141",
+        ),
+        (
+            "ZOO_TLS_CLIENT_ENABLE=true|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k",
+            "secureClientPort=3181|clientPort=2181",
+        ),
+        (
+            "ZOO_TLS_CLIENT_ENABLE=false|ZOO_TLS_PORT_NUMBER=3181|ZOO_ENABLE_AUTH=no|ZOO_SERVER_USERS=a",
+            "!secure|!auth",
+        ),
+        (LOGINS, "sasl.protectRoot=true"),
+        (
+            "ZOOKEEPER_SERVER_ID=1|ZOOKEEPER_SERVERS=a:1:2;b:1:2;|ZOOKEEPER_CLIENT_PORT=9",
+            "server.2=b:1:2|clientPort=9|!server.3",
+        ),
+        (
+            "ZOOKEEPER_SECURE_CLIENT_PORT=9|ZOOKEEPER_SSL_KEYSTORE_LOCATION=/k",
+            "secureClientPort=9|!clientPort",
+        ),
+        (
+            "ZOOKEEPER_4LW_COMMANDS_WHITELIST=ruok|ZOOKEEPER_AUTH_PROVIDER_2=",
+            "4lw.commands.whitelist=ruok|!authProvider",
+        ),
+        (
+            "ALLOW_ANONYMOUS_LOGIN=yes|ZOOKEEPER_CLIENT_PORT=2181|ZOOKEEPER_SSL_ENABLED=false",
+            "clientPort=2181",
+        ),
+        (
+            "ZOOKEEPER_VERSION=3.9|ZOOKEEPER_CONNECT=zk:2181|ZOO_LOG_LEVEL=FATAL",
+            "!version|log.level=error",
+        ),
+        ("JVMFLAGS=-Dzookeeper.admin.enableServer=false", "!admin.enableServer"),
+    ] {
+        Container::new(&[]).check(variables, expected);
+    }
+}
+
+#[test]
+fn variables_of_kubernetes_services_are_no_settings() {
+    let variables = "ZOOKEEPER_PORT=tcp://10.0.0.1:2181|ZOOKEEPER_CLIENT_PORT=tcp://10.0.0.2:2181|ZOO_PORT=tcp://a:1|\
+        ZOOKEEPER_SERVICE_HOST=10.0.0.1|ZOOKEEPER_SERVICE_PORT_TCP_CLIENT_TLS=3181|ZOOKEEPER_PORT_2888_TCP=tcp://a:2888|\
+        ZOOKEEPER_SERVER_PORT_2181_TCP_PORT=2181|ZOOKEEPER_ADMIN_SERVER_PORT=tcp://10.0.0.3:8080";
+    let plan = Container::new(&[]).plan(variables).unwrap();
+    assert_eq!((plan.dialect, plan.warnings), (Dialect::Official, Vec::new()));
+    Container::new(&[]).check(variables, "!clientPort|!admin.serverPort");
+}
+
+#[test]
+fn variable_that_cannot_be_followed_is_refused_by_name() {
+    // The first variable is the one at fault.
+    for variables in [
+        "ZOO_ENABLE_AUTH=yes",
+        "ZOO_ENABLE_AUTH=ja",
+        "ZOO_ENABLE_AUHT=yes",
+        "ALLOW_ANONYMOUS_LOGIN=no",
+        "ZOO_SERVER_PASSWORDS=hunter2",
+        "ZOO_SERVER_PASSWORDS=hunter2|ZOO_SERVER_USERS=a,b|ZOO_ENABLE_AUTH=yes",
+        "ZOO_SERVER_PASSWORDS=${hunter2}|ZOO_SERVER_USERS=a|ZOO_ENABLE_AUTH=yes",
+        "ZOO_SERVER_PASSWORDS_FILE=/no/such/file",
+        &format!("ZOO_FIPS_MODE=yes|{LOGINS}"),
+        &format!("{LOGINS}|JVMFLAGS=-Djava.security.auth.login.config=/other"),
+        "ZOO_ENABLE_QUORUM_AUTH=yes",
+        "ZOO_TLS_QUORUM_ENABLE=true",
+        "ZOO_TLS_CLIENT_KEYSTORE_PASSWORD=hunter2",
+        "ZOO_SERVERS=a:1:2::1,b:1:2",
+        "ZOO_SERVERS=a:1:2::1,b:1:2::1",
+        "ZOO_SERVERS=a,b,c",
+        "ZOO_SERVERS=\"server.1=a:1:2;2181 server.2=b:1:2;2181\"",
+        "ZOO_SERVRES=a",
+        "ZOO_HOSTS=a:2888:3888",
+        "ZOO_SERVER_ID=2|ZOO_ID=1",
+        "ZOO_CFG_EXTRA=\"sslQuorum=true\"",
+        "ZOO_CFG_sslQuorun=true",
+        "ZOO_TICK_TIME=1\nskipACL=yes",
+        "ZOO_PORT_NUMBER=1|ZOOKEEPER_CLIENT_PORT=2",
+        "ZOOKEEPER_SERVERS=a:1:2;b:1:2",
+        "ZOOKEEPER_SERVERS=a:1:2,b:1:2|ZOOKEEPER_SERVER_ID=1",
+        "ZOOKEEPER_SECURE_CLIENT_PORT=2182|ZOOKEEPER_CLIENT_PORT=2181",
+        "ZOOKEEPER_SSL_QUORUM=on",
+        "ZOOKEEPER_SASL_ENABLED=true",
+        "ZOOKEEPER_REQUIRE_CLIENT_AUTH_SCHEME=sasl",
+        "ZOOKEEPER_PASSWORD=hunter2",
+        "ZOOKEEPER_OPTS=-Djava.security.auth.login.config=/a",
+    ] {
+        Container::new(&[]).refuses(variables, variables.split('=').next().unwrap());
+    }
+}
+
+#[test]
+fn password_from_a_file_stays_one_value_and_private() {
+    let password = "it's \"my\", \\ pass;\nword $(x)";
+    let container = Container::new(&[]).with("/secret", &format!("\u{feff}{password}\r\n"));
+    let file = container.path("/secret").display().to_string();
+    let tls = "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k";
+    let variables =
+        format!("{LOGINS}|ZOO_SERVER_PASSWORDS_FILE={file}|{tls}|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD_FILE={file}");
+    container.check(&variables, "ssl.keyStore.location=/k");
+    let [config, jaas] = ["/conf/zoo.cfg", "/conf/zoo_jaas.conf"].map(|path| container.path(path));
+    assert_eq!(read(&config).unwrap().1["ssl.keyStore.password"], password);
+    let users = JaasFile::read(&jaas, &|_| None).unwrap();
+    assert_eq!(
+        users
+            .section("Server")
+            .unwrap()
+            .first()
+            .option("user_app")
+            .unwrap()
+            .reveal(),
+        password
+    );
+    for path in [config, jaas] {
+        assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
+    }
+}
+
+#[test]
+fn data_goes_to_the_volume_that_is_attached() {
+    let [bitnami, confluent] = ["ALLOW_ANONYMOUS_LOGIN=yes", "ZOOKEEPER_CLIENT_PORT=2181"];
+    let (data, log) = ("/var/lib/zookeeper/data", "/var/lib/zookeeper/log");
+    for (variables, mounts, expected) in [
+        (bitnami, &["/bitnami"][..], ["/bitnami/zookeeper/data"; 2]),
+        ("", &["/bitnami/zookeeper"], ["/bitnami/zookeeper/data"; 2]),
+        (confluent, &["/bitnami/zookeeper/data"], ["/bitnami/zookeeper/data"; 2]),
+        (
+            bitnami,
+            &["/bitnami", "/datalog"],
+            ["/bitnami/zookeeper/data", "/datalog"],
+        ),
+        (bitnami, &["/data"], ["/data", "/datalog"]),
+        (confluent, &[], ["/data", "/datalog"]),
+        (confluent, &[data, log], [data, log]),
+        (confluent, &["/var/lib/zookeeper"], [data, log]),
+        (confluent, &[data], [data, data]),
+        (
+            "ZOO_MY_ID=1|ZOO_DATA_DIR=/var/lib/zookeeper/data",
+            &["/var/lib/zookeeper"],
+            [data, "/datalog"],
+        ),
+    ] {
+        Container::new(mounts).check(
+            variables,
+            &format!("dataDir={}|dataLogDir={}", expected[0], expected[1]),
+        );
+    }
+}
+
+#[test]
+fn existing_data_is_never_passed_over() {
+    let with_data = |mount, folder| Container::new(&[mount]).with(&format!("{folder}/version-2/snapshot.0"), "");
+    let bitnami = "ALLOW_ANONYMOUS_LOGIN=yes";
+    with_data("/bitnami", "/data").check(bitnami, "dataDir=/data");
+    let both = with_data("/bitnami", "/data").with("/bitnami/zookeeper/data/version-2/log.1", "");
+    both.refuses(bitnami, "ZOO_DATA_DIR");
+    let confluent = with_data("/var/lib/zookeeper/data", "/var/lib/zookeeper/data");
+    confluent.refuses(
+        "ZOOKEEPER_CLIENT_PORT=1|ZOOKEEPER_DATA_DIR=/other",
+        "ZOOKEEPER_DATA_DIR",
+    );
+    confluent.refuses("ZOOKEEPER_CLIENT_PORT=1", "ZOO_DATA_LOG_DIR");
+    let own = confluent.with(&format!("/var/lib/zookeeper/data/{}", volumes::LOG_MARK), "");
+    own.check("ZOOKEEPER_CLIENT_PORT=1", "dataLogDir=/var/lib/zookeeper/data");
+}
+
+#[test]
+fn file_of_the_user_must_not_hide_members_data_or_protection() {
+    let container = Container::new(&[]).with("/conf/zoo.cfg", "dataDir=/data\nclientPort=2181\n");
+    container.refuses(LOGINS, "ZOO_ENABLE_AUTH");
+    container.refuses("ZOO_SERVERS=a:1:2,b:1:2", "ZOO_SERVERS");
+    container.refuses("ZOO_DATA_LOG_DIR=/log", "ZOO_DATA_LOG_DIR");
+    let harmless = "ZOO_4LW_COMMANDS_WHITELIST=ruok|ZOO_FIPS_MODE=no|ZOOKEEPER_SSL_QUORUM=false";
+    assert_eq!(container.plan(harmless).unwrap().warnings.len(), 2);
+    container.check(harmless, "!4lw");
+}
+
+#[test]
+fn file_of_the_small_image_gives_way_only_to_variables_and_volumes() {
+    let small = |mounts| Container::new(mounts).with("/conf/zoo.cfg", "a=b").with(SHIPPED, "a=b");
+    small(&[]).check("", "a=b");
+    let with_own_file = small(&[]).with("/conf/zoo.cfg", "dataDir=/data");
+    assert_eq!(with_own_file.plan("").unwrap().new_id, None);
+    small(&[]).check("ZOO_TICK_TIME=7", "tickTime=7");
+    small(&["/bitnami"]).check("", "dataDir=/bitnami/zookeeper/data");
+}
+
+#[test]
+fn table_names_only_known_keys_and_each_variable_once() {
+    for (name, effect) in rows() {
+        assert_eq!(rows().filter(|row| row.0 == *name).count(), 1, "{name}");
+        let keys = match effect {
+            Effect::Key(key) | Effect::Switch(key) | Effect::Detail(_, key) => vec![*key],
+            Effect::Enable(settings, _) => settings.iter().map(|(key, _)| *key).collect(),
+            Effect::Id | Effect::Special(_) | Effect::Nothing(_) => Vec::new(),
+        };
+        assert!(keys.iter().all(|key| crate::table::by_key(key).is_some()), "{name}");
+    }
+}
+
+#[test]
+fn page_lists_every_variable() {
+    let mut page = "\n## Defaults\n\n| Image | Settings |\n|---|---|\n".to_owned();
+    let shown = |settings: &[(&str, &str)]| {
+        let settings = settings.iter().map(|(key, value)| match value.starts_with("org.") {
+            true => format!("`{key}`"),
+            false => format!("`{key}={value}`"),
+        });
+        settings.collect::<Vec<_>>().join(", ")
+    };
+    writeln!(page, "| All | {} |", shown(table::DEFAULTS)).unwrap();
+    for dialect in Dialect::ALL {
+        writeln!(page, "| {dialect:?} | {} |", shown(table::defaults(dialect))).unwrap();
+    }
+    for (dialect, rows) in GROUPS {
+        let title = dialect.map_or("Common".to_owned(), |dialect| format!("{dialect:?}"));
+        writeln!(page, "\n## {title}\n\n| Variable | Becomes |\n|---|---|").unwrap();
+        for (name, effect) in rows {
+            let becomes = match effect {
+                Effect::Key(key) => format!("`{key}`"),
+                Effect::Switch(key) => format!("`{key}`, from `yes` or `no`"),
+                Effect::Enable(settings, _) => format!("`yes`: {}", shown(settings)),
+                Effect::Detail(switch, key) => format!("`{key}`, with `{switch}`"),
+                Effect::Id => "the file `myid`".to_owned(),
+                Effect::Special(text) => (*text).to_owned(),
+                Effect::Nothing(why) => format!("nothing, because {why}"),
+            };
+            writeln!(page, "| `{name}` | {becomes} |").unwrap();
+        }
+    }
+    generated_page::check("container-variables.md", "page_lists_every_variable", &page);
+}
