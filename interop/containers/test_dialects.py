@@ -96,12 +96,12 @@ DIALECTS = {
 
 
 @pytest.fixture(autouse=True)
-def containers():
+def containers(request):
     load_images()
     run("podman", "network", "create", "--disable-dns", "--subnet=10.89.77.0/24", "dialects")
     yield
     for name in run("podman", "ps", "--all", "--format={{.Names}}").split():
-        print(name, log_of(name)[-3000:])
+        Path(f"/run/logs/{request.node.name.replace('/', '')}-{name}.log").write_text(log_of(name))
     run("podman", "rm", "--all", "--force", "--volumes", "--time=0")
     run("podman", "volume", "rm", "--all")
     run("podman", "network", "rm", "dialects")
@@ -146,7 +146,7 @@ class Ensemble:
             f'QuorumLearner {{ {MODULE} username="peer" password="between"; }};'
         )
         lines = f"dataDir={dialect.data} dataLogDir={dialect.log} tickTime=2000 initLimit=30 syncLimit=15 preAllocSize=64"
-        lines += f" admin.enableServer=false authProvider.1={PROVIDER} {dialect.java_lines} "
+        lines += f" fips-mode=false admin.enableServer=false authProvider.1={PROVIDER} {dialect.java_lines} "
         lines += " ".join(f"server.{n}=zk{n}:2888:3888;2181" for n in IDS)
         (self.secrets / "java.cfg").write_text("\n".join(lines.split()))
         for number in IDS:
