@@ -1,7 +1,6 @@
 //! `zebu enter`: the entry point of both images.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::error::Error;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, Write as _};
@@ -43,11 +42,22 @@ struct Account {
 
 impl Enter {
     pub(crate) fn run(&self) -> ExitCode {
-        let Err(error) = self.enter();
-        fail(INVALID_ARGUMENTS.0, error)
+        let mut command = match self.prepare() {
+            Ok(command) => command,
+            Err(error) => return fail(INVALID_ARGUMENTS.0, error),
+        };
+        let error = command.exec();
+        // The codes of a shell.
+        let code = if error.kind() == io::ErrorKind::NotFound {
+            127
+        } else {
+            126
+        };
+        fail(code, format!("cannot run {}: {error}", command.get_program().display()))
     }
 
-    fn enter(&self) -> Result<Infallible, Box<dyn Error>> {
+    /// Writes the files, and returns the command to become.
+    fn prepare(&self) -> Result<Command, Box<dyn Error>> {
         let (program, arguments) = self.command.split_first().ok_or("the command is missing")?;
         let name = Path::new(program).file_name().and_then(OsStr::to_str);
         let verb = arguments.first().and_then(|it| it.to_str());
@@ -63,7 +73,8 @@ impl Enter {
         let mut command = Command::new(program);
         // Tools such as `zebu restore` must find the volume as it is.
         if is_tool {
-            return Err(replace_process(command.args(arguments)));
+            command.args(arguments);
+            return Ok(command);
         }
         let reads = match &file {
             Some(file) => Reads::File(file),
@@ -90,13 +101,9 @@ impl Enter {
                 word.clone()
             }
         };
-        Err(replace_process(command.args(arguments.iter().map(moved))))
+        command.args(arguments.iter().map(moved));
+        Ok(command)
     }
-}
-
-fn replace_process(command: &mut Command) -> Box<dyn Error> {
-    let error = command.exec();
-    format!("cannot run {}: {error}", command.get_program().display()).into()
 }
 
 fn environment() -> BTreeMap<String, String> {
