@@ -9,8 +9,8 @@ use xtask::runner::{self, Selection};
 use xtask::suites::clients::{clickhouse, java_clients, kazoo};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
 use xtask::suites::java::{copies, handover, migration};
-use xtask::suites::product::{containers, dist as dist_test};
-use xtask::tasks::{bench, dist, ensemble, fuzz};
+use xtask::suites::product::{boot, containers, dist as dist_test};
+use xtask::tasks::{bench, dist, ensemble, fuzz, publish};
 use zebu_testkit::workspace::Workspace;
 
 /// Automation for the zebu workspace.
@@ -51,6 +51,10 @@ enum Command {
     Handover(Launch<handover::Options>),
     /// Build archives, images, the Helm chart, packages and wheels into target/dist
     Dist(dist::Options),
+    /// Push the images and the chart of target/dist to a registry
+    Publish(publish::Options),
+    /// Start servers before DNS answers and before their addresses exist
+    Boot(Launch<boot::Options>),
     /// Install archives, packages, wheels and crates as users do, and let them serve a client
     DistTest(dist_test::Options),
     /// Run the images in containers and the chart on real pods, in namespaces of their own (needs root)
@@ -83,11 +87,15 @@ fn main() -> ExitCode {
         Command::Dist(options) => Ok(launch::alone(&workspace, "dist", "what users install", |context| {
             dist::run(context, &options)
         })),
+        Command::Publish(options) => Ok(launch::alone(&workspace, "publish", "images and chart", |context| {
+            publish::run(context, &options)
+        })),
         Command::DistTest(options) => Ok(launch::alone(&workspace, "dist-test", "the suite", |context| {
             dist_test::run(context, &options)
         })),
         Command::RecordKazoo(suite) => suite.run(&workspace),
         Command::RecordJavaClients(suite) => suite.run(&workspace),
+        Command::Boot(suite) => suite.run(&workspace),
         Command::Crash(suite) => suite.run(&workspace),
         Command::Room(suite) => suite.run(&workspace),
         Command::Chaos(suite) => suite.run(&workspace),

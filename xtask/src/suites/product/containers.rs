@@ -12,7 +12,13 @@ use crate::harness::launch::Suite;
 use crate::tasks::dist::images::{IMAGE_PROGRAMS, image};
 use crate::tasks::dist::{self, VERSION};
 
-const PYTHON: &[&str] = &["kazoo==2.11.0", "pytest==9.2.0", "pyyaml==6.0.5", "ruff==0.17.8"];
+const PYTHON: &[&str] = &[
+    "kazoo==2.11.0",
+    "pure-sasl==0.6.2",
+    "pytest==9.2.0",
+    "pyyaml==6.0.5",
+    "ruff==0.17.8",
+];
 const CLUSTER: &[&str] = &[
     "kubernetes-server=1.34.3",
     "kubernetes-node=1.34.3",
@@ -63,7 +69,7 @@ impl Suite for Options {
 /// When a program cannot be installed, or a linter objects.
 pub fn step(context: &Context) -> Result<Tally> {
     let python = install::pypi(context, PYTHON)?;
-    let scripts = "dist/image interop/containers -name *.sh -exec shellcheck {} +";
+    let scripts = "dist/image dist/recipes interop/containers -name *.sh -exec shellcheck {} +";
     context.run(process::Command::new("find").args(scripts.split(' ')))?;
     for verb in ["check", "format --check"] {
         let mut ruff = process::Command::new(python.join("ruff"));
@@ -71,7 +77,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     }
     pytest(
         context,
-        process::Command::new(python.join("pytest")).args(["test_chart.py", "test_entrypoint.py"]),
+        process::Command::new(python.join("pytest")).args(["test_chart.py", "test_entrypoint.py", "test_recipes.py"]),
     )
 }
 
@@ -88,7 +94,14 @@ fn long(context: &Context, options: &Options) -> Result<Tally> {
     let mut command = process::Command::new(workspace.interop_source("containers").join("isolate.sh"));
     command
         .args([scratch.path(), &logs])
-        .args(["pytest", "test_images.py", "test_pods.py", "-k", &options.only])
+        .args([
+            "pytest",
+            "test_images.py",
+            "test_dialects.py",
+            "test_pods.py",
+            "-k",
+            &options.only,
+        ])
         .env("PATH", env::join_paths(folders)?)
         .env("JARS", JavaVersion::Maven39.maven_folder(workspace));
     if let Some(chart) = &options.bitnami {
