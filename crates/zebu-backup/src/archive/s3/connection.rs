@@ -13,9 +13,11 @@ use super::failure::{Failure, Refusal};
 use super::proxy;
 use super::settings::Settings;
 
+/// Leaves a resolver the time to ask its second and third server.
+const RESOLVE_MAX: Duration = Duration::from_secs(15);
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Longest silence of a connection. A transfer may take any time while it moves.
-pub(super) const SILENCE_MAX: Duration = Duration::from_secs(20);
+const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Most bytes of an answer that is not an object. A page of a list has 1,000 keys of at most 1 KiB.
 const DOCUMENT_BYTES_MAX: u64 = 16 << 20;
 
@@ -46,6 +48,7 @@ impl Connection {
             // A store must not be able to send the backup to another address.
             .max_redirects(0)
             .user_agent(concat!("zebu/", env!("CARGO_PKG_VERSION")))
+            .timeout_resolve(Some(RESOLVE_MAX))
             .timeout_connect(Some(CONNECT_MAX))
             .timeout_per_read(Some(SILENCE_MAX))
             .timeout_per_write(Some(SILENCE_MAX));

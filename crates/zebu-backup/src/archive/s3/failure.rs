@@ -42,6 +42,10 @@ impl Failure {
         }
     }
 
+    pub(super) fn is_timeout(&self) -> bool {
+        matches!(self, Self::Broken(why) if why.contains("timeout") || why.contains("timed out"))
+    }
+
     /// Returns the status and the code of a refusal. Other failures have the status 0.
     pub(super) fn answer(&self) -> (u16, &str) {
         match self {
@@ -151,7 +155,8 @@ impl Refusal {
     fn is_transient(&self) -> bool {
         match (self.status, self.code.as_str()) {
             (200 | 408 | 409 | 429 | 500 | 502..=504 | 520..=530, _) => true,
-            // A proxy whose store is away.
+            // A proxy whose store is away, or whose rules are being changed. A store would name its error.
+            (400 | 401 | 403, "") => true,
             (404, code) => !code.starts_with("NoSuch") && !self.is_about_kms(),
             // Bytes that were changed or delayed on the way, and limits of rates that have the status 400.
             (_, code) => matches!(

@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_executor::block_on;
@@ -30,7 +30,7 @@ use object_store::{
     ObjectStore as _, ObjectStoreExt as _, PutMode, RetryConfig, StaticCredentialProvider, UpdateVersion,
 };
 
-use self::connection::{Connection, SILENCE_MAX};
+use self::connection::Connection;
 use self::credentials::Credentials;
 use self::failure::Failure;
 use self::settings::{Settings, Variables};
@@ -41,6 +41,8 @@ use super::target::StoreOptions;
 
 /// Pauses before the repetitions of a request, in milliseconds.
 const PAUSES_MS: [u64; 5] = [20, 200, 500, 1000, 2000];
+/// Most attempts of a request that may end in a timeout, because each of them holds the caller up for long.
+const TIMEOUTS_MAX: usize = 3;
 /// Size of the chunks of a multipart upload. Some stores demand equal sizes. The 10,000 that S3 allows hold 312 GiB.
 const CHUNK_BYTES: usize = 32 << 20;
 
@@ -113,7 +115,7 @@ impl Client {
     ) -> Result<T, ArchiveError> {
         let path = Path::parse(format!("{}{key}", self.prefix))
             .map_err(|_| ArchiveError::Settings(format!("{} is not a valid name of an object", self.place(key))))?;
-        let (began, mut pauses, mut has_renewed) = (Instant::now(), PAUSES_MS.into_iter(), false);
+        let (mut timeouts, mut pauses, mut has_renewed) = (0, PAUSES_MS.into_iter(), false);
         loop {
             let failure = match attempt(&path) {
                 Ok(result) => return Ok(result),
@@ -125,9 +127,11 @@ impl Client {
             {
                 continue;
             }
-            // Attempts that end in timeouts are repeated only once.
-            let is_patient = pauses.len() == PAUSES_MS.len() || began.elapsed() < SILENCE_MAX;
-            match pauses.next().filter(|_| failure.is_transient() && is_patient) {
+            timeouts += usize::from(failure.is_timeout());
+            match pauses
+                .next()
+                .filter(|_| failure.is_transient() && timeouts < TIMEOUTS_MAX)
+            {
                 Some(ms) => std::thread::sleep(Duration::from_millis(ms)),
                 None => {
                     let place = format!("{} at {}", self.place(key), self.transport.connection);
@@ -301,10 +305,15 @@ impl Objects for Client {
         let id = self.retry("write", key, |path| Ok(block_on(self.store.create_multipart(path))?))?;
         self.upload(key, &id, std::iter::once(first).chain(chunks))
             .inspect_err(|_| {
-                // If this fails too, the chunks stay until a lifecycle rule of the bucket removes them.
-                let _ = self.retry("remove", key, |path| {
-                    Ok(block_on(self.store.abort_multipart(path, &id))?)
+                let aborted = self.retry("abort the upload of", key, |path| {
+                    match block_on(self.store.abort_multipart(path, &id)).map_err(Failure::from) {
+                        Err(failure) if failure.answer().1 == "NoSuchUpload" => Ok(()),
+                        result => result,
+                    }
                 });
+                if let Err(error) = aborted {
+                    tracing::warn!("{error}; its chunks take space until a lifecycle rule of the bucket removes them");
+                }
             })
     }
 

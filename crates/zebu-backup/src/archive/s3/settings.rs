@@ -111,6 +111,12 @@ impl<'v> Settings<'v> {
 
     /// Returns the URL to which the keys of a bucket are appended.
     pub(super) fn bucket_url(&self, bucket: &str) -> Result<Url, Failure> {
+        let name = self.profile_name();
+        if name != "default" && self.profile(name).is_none() {
+            return Err(Failure::Settings(format!(
+                "the profile {name:?} (AWS_PROFILE) is neither in ~/.aws/credentials (AWS_SHARED_CREDENTIALS_FILE) nor in ~/.aws/config (AWS_CONFIG_FILE), or the files cannot be read"
+            )));
+        }
         let configured = self.endpoint("s3")?;
         let wants_host = match self.value(
             &["AWS_S3_ADDRESSING_STYLE"],
@@ -155,8 +161,45 @@ impl<'v> Settings<'v> {
         // Older instructions of some stores nest the endpoint in the profile itself.
         let of_profile = || self.value(&[], &[&key, &format!("{service}api.endpoint_url"), "endpoint_url"]);
         let text = of_services.map(|text| plain(text)).or_else(of_profile);
-        text.map(|text| web_url(text, "endpoint_url (AWS_CONFIG_FILE)"))
-            .transpose()
+        match text {
+            Some(text) => web_url(text, "endpoint_url (AWS_CONFIG_FILE)").map(Some),
+            None => self.check_amazon_is_meant(service).map(|()| None),
+        }
+    }
+
+    /// Looks for signs that an endpoint is only missing because of a slip of the pen.
+    fn check_amazon_is_meant(&self, service: &str) -> Result<(), Failure> {
+        let refuse = |mistake: String| {
+            Err(Failure::Settings(format!(
+                "{mistake}. Correct that, or name the endpoint with AWS_ENDPOINT_URL_{}; Amazon's is not used instead",
+                service.to_uppercase()
+            )))
+        };
+        for variable in ["AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"] {
+            if let Some(path) = self.variable(variable).map(|name| self.path(name))
+                && !path.exists()
+            {
+                return refuse(format!("{} ({variable}) does not exist", path.display()));
+            }
+        }
+        let nested = format!("{service}.");
+        // Any unknown service may be a misspelt `s3`.
+        let is_stray = |key: &String| key.starts_with(&nested) || service == "s3" && !key.starts_with("sts.");
+        if self.services()?.is_some_and(|section| section.keys().any(is_stray)) {
+            return refuse(format!(
+                "the profile's section [services] has no endpoint_url below a line `{service} =` (AWS_CONFIG_FILE)"
+            ));
+        }
+        let is_misspelt = |key: &&String| {
+            let key = key.strip_prefix(&nested).unwrap_or(key);
+            key == "service" || key.starts_with("endpoint") && key != "endpoint_discovery_enabled"
+        };
+        match self.profile.keys().find(is_misspelt) {
+            Some(key) => refuse(format!(
+                "the profile's key {key:?} is neither endpoint_url nor services"
+            )),
+            None => Ok(()),
+        }
     }
 
     /// Returns the `services` section of the profile. A mistake in it must not send the backup to Amazon.

@@ -133,6 +133,13 @@ fn complete(request: &mut HttpRequest, body: &[u8]) -> Result<(), http::Error> {
         let checksum = BASE64_STANDARD.encode(Md5::digest(body));
         request.headers_mut().insert("content-md5", checksum.try_into()?);
     }
+    // The library names the key also when it aborts an upload, and Amazon refuses such a request.
+    if request.method() == Method::DELETE {
+        let names = Vec::from_iter(request.headers().keys().cloned());
+        for name in names.iter().filter(|name| name.as_str().starts_with(ENCRYPTION)) {
+            request.headers_mut().remove(name);
+        }
+    }
     // The library writes a space in a query as `+`, which not every store reads as one.
     *request.uri_mut() = match request.uri().to_string().split_once('?') {
         Some((start, query)) => Uri::try_from(format!("{start}?{}", query.replace('+', "%20")))?,

@@ -85,8 +85,21 @@ fn mistake_about_the_endpoint_does_not_lead_to_amazon() {
             "without a password",
         ),
         ("[default]\nregion = a.b/", "region"),
+        (
+            "[default]\nservices = own\n[services own]\ns3 =\n endpoint_ulr = http://a",
+            "no endpoint_url",
+        ),
+        (
+            "[default]\nservices = own\n[services own]\ns4 =\n endpoint_url = http://a",
+            "no endpoint_url",
+        ),
+        ("[default]\nendpoint-url = http://a", "endpoint-url"),
+        ("[default]\nservice = own", "\"service\""),
     ] {
         assert_has(&message(url(config, &[])), expected);
+    }
+    for name in ["AWS_PROFILE", "AWS_CONFIG_FILE", "AWS_SHARED_CREDENTIALS_FILE"] {
+        assert_has(&message(url("", &[KEYS[0], KEYS[1], (name, "~/typo")])), "typo");
     }
 }
 

@@ -373,3 +373,36 @@ fn proxy_gets_the_request_and_is_named_without_its_password() {
     assert_eq!(request.line(), "GET http://store.invalid/bucket/k");
     assert_eq!(request.header("proxy-authorization"), Some("Basic dXNlcjpoaWRkZW5A"));
 }
+
+#[test]
+fn upload_is_aborted_without_the_key_for_encryption() {
+    let options = StoreOptions {
+        kms_key: Some("alias/zk".to_owned()),
+        ..StoreOptions::default()
+    };
+    let server = Server::scripted([begun(), Answer::error(403, "AccessDenied"), Answer::new(204, &[], "")]);
+    assert!(write_two_chunks(&client_with(&server, &options)).is_err());
+    let abort = &server.requests()[2];
+    assert_eq!(abort.line(), "DELETE /bucket/p/k?uploadId=u");
+    assert!(!abort.head.contains("encryption"), "{}", abort.head);
+}
+
+#[test]
+fn refusal_of_a_proxy_may_pass_and_that_of_the_store_does_not() {
+    assert!(store([Answer::new(403, &[], PAGE), list("")]).0.top().is_ok());
+    assert!(store([Answer::error(403, "AccessDenied"), list("")]).0.top().is_err());
+}
+
+#[test]
+fn only_timeouts_shorten_the_repetitions() {
+    let (client, _server) = store([]);
+    let timeout = Failure::from(ureq::Error::Timeout(ureq::Timeout::Resolve));
+    for (failure, expected) in [(timeout, 3), (Failure::Broken("reset".to_owned()), 6)] {
+        let mut attempts = 0;
+        let result = client.retry::<()>("write", "k", |_| {
+            attempts += 1;
+            Err(failure.clone())
+        });
+        assert_eq!((result.is_err(), attempts), (true, expected));
+    }
+}
