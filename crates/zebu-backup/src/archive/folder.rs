@@ -31,6 +31,13 @@ impl Folder {
 
     fn write_whole(&self, key: &str, pieces: impl Iterator<Item = impl AsRef<[u8]>>) -> Result<(), ArchiveError> {
         let path = self.0.join(key);
+        // Only taking the lease creates the top folder, because its volume may be gone.
+        if !parent(&path).exists() && self.0.exists() {
+            create(parent(&path))?;
+            for folder in parent(&path).ancestors().take_while(|folder| *folder != self.0) {
+                self.give_to_owner(folder);
+            }
+        }
         let temporary = path.with_file_name(UNFINISHED);
         let write = || {
             unless_missing(fs::remove_file(&temporary))?;
@@ -81,11 +88,6 @@ impl Objects for Folder {
     }
 
     fn write_pieces(&self, key: &str, pieces: &mut dyn Iterator<Item = Vec<u8>>) -> Result<(), ArchiveError> {
-        let path = self.0.join(key);
-        create(parent(&path))?;
-        for folder in parent(&path).ancestors().take_while(|folder| *folder != self.0) {
-            self.give_to_owner(folder);
-        }
         self.write_whole(key, pieces)
     }
 
@@ -132,6 +134,12 @@ pub(super) fn create(folder: &Path) -> Result<(), ArchiveError> {
     created
         .and_then(|()| missing.iter().try_for_each(|new| File::open(parent(new))?.sync_all()))
         .map_err(ArchiveError::io("create", folder))
+}
+
+/// Returns the device that has a folder, or that would get it if it were created.
+pub(super) fn device(folder: &Path) -> Option<u64> {
+    let folder = std::path::absolute(folder).ok()?;
+    folder.ancestors().find_map(|path| Some(path.metadata().ok()?.dev()))
 }
 
 fn parent(path: &Path) -> &Path {

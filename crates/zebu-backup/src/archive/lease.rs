@@ -6,7 +6,8 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io::Write as _;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
@@ -25,7 +26,8 @@ const LOOKS: u32 = 24;
 /// The right to write to a target, until it is dropped.
 pub(super) enum Lease {
     Locked {
-        _file: File,
+        file: File,
+        path: PathBuf,
     },
     Renewed {
         stop: mpsc::Sender<()>,
@@ -57,7 +59,14 @@ impl Lease {
     }
 
     pub(super) fn is_lost(&self) -> bool {
-        matches!(self, Self::Renewed { thread: Some(thread), .. } if thread.is_finished())
+        let identity = |file: fs::Metadata| (file.dev(), file.ino());
+        match self {
+            Self::Locked { file, path } => match (file.metadata(), path.metadata()) {
+                (Ok(held), Ok(named)) => identity(held) != identity(named),
+                _ => true,
+            },
+            Self::Renewed { thread, .. } => thread.as_ref().is_some_and(JoinHandle::is_finished),
+        }
     }
 }
 
@@ -84,7 +93,10 @@ fn lock(root: &Path, holder: &Holder) -> Result<Option<Lease>, ArchiveError> {
     }
     // The content only improves a message, and a full volume must not keep the retention from running.
     let _ = file.set_len(0).and_then(|()| file.write_all(&holder.encode()));
-    Ok(Some(Lease::Locked { _file: file }))
+    Ok(Some(Lease::Locked {
+        file,
+        path: path.clone(),
+    }))
 }
 
 fn rent(objects: Arc<dyn Objects>, mut holder: Holder) -> Result<Option<Lease>, ArchiveError> {

@@ -8,7 +8,7 @@ use zebu_tree::Tree;
 use super::lease::{LEASE, Lease};
 use super::manifest::{Checksum, MANIFEST, Manifest};
 use super::objects::{Objects, Stored, Version};
-use super::{Archive, ArchiveError, LastTxn, Mark, Origin, Part, SKEW_MS_MAX, Target, formats};
+use super::{Archive, ArchiveError, Depth, LastTxn, Mark, Origin, Part, SKEW_MS_MAX, Target, folder, formats};
 use crate::pipeline;
 
 /// A bucket cannot append, so each commit writes the newest log file again. The next file begins when these writes add
@@ -34,6 +34,10 @@ pub(crate) struct Writer {
     /// Whether this process began the newest part. Only then may it append.
     has_part: bool,
     log: Option<OpenLog>,
+    /// The device of a folder.
+    device: Option<u64>,
+    /// Whether a file has been missed since the last [`Writer::check_newest_part`].
+    has_missed_file: bool,
 }
 
 struct OpenLog {
@@ -74,7 +78,30 @@ impl Writer {
             version: found.version,
             has_part: false,
             log: None,
+            device: match target {
+                Target::Folder(root) => folder::device(root),
+                Target::S3 { .. } => None,
+            },
+            has_missed_file: false,
         })
+    }
+
+    /// Returns whether there is a reason to call [`Writer::check_newest_part`] at once.
+    pub(crate) const fn has_missed_file(&self) -> bool {
+        self.has_missed_file
+    }
+
+    /// Checks that the target still has the files of the newest committed part. A lost part stays in the manifest, so
+    /// that readers report it, and so that its files are not taken for leftovers if they come back.
+    pub(crate) fn check_newest_part(&mut self) -> Result<(), ArchiveError> {
+        self.has_missed_file = false;
+        let Some(part) = self.stored.parts.last() else {
+            return Ok(());
+        };
+        let archive = self.archive();
+        let files = archive.files(part, archive.disk(Arc::new(|_| ())))?;
+        files.check_snapshot(part, Depth::Lengths)?;
+        files.check_log(part, Depth::Lengths)
     }
 
     /// Returns whether the target has accepted a write.
@@ -215,6 +242,7 @@ impl Writer {
 
     /// Makes everything that was added durable, and visible to readers.
     pub(crate) fn commit(&mut self) -> Result<(), ArchiveError> {
+        self.keep_lease()?;
         if let Some(log) = self.log.as_mut().filter(|log| log.content.len() > log.stored_bytes) {
             // The condition keeps a delayed request from replacing the file with a shorter one.
             if !self
@@ -222,7 +250,7 @@ impl Writer {
                 .replace(&log.key, &log.content, &mut log.version, &|_| true)?
             {
                 // The next attempt writes the whole file again.
-                log.version = Version::Absent;
+                (log.version, self.has_missed_file) = (Version::Absent, true);
                 return Err(unsteady(&self.target, &log.key));
             }
             log.stored_bytes = log.content.len();
@@ -279,9 +307,7 @@ impl Writer {
     }
 
     fn write_manifest(&mut self, manifest: Manifest) -> Result<(), ArchiveError> {
-        if self.lease.as_ref().is_none_or(Lease::is_lost) {
-            self.take_lease_again()?;
-        }
+        self.keep_lease()?;
         let is_own =
             |found: &[u8]| Manifest::decode(found, &self.target).is_ok_and(|found| found.writer == manifest.writer);
         if !self
@@ -296,8 +322,12 @@ impl Writer {
     }
 
     /// A wrong answer of the store loses the lease too, so only the traces of another writer end this one.
-    fn take_lease_again(&mut self) -> Result<(), ArchiveError> {
-        self.lease = None;
+    fn keep_lease(&mut self) -> Result<(), ArchiveError> {
+        if self.lease.as_ref().is_some_and(|lease| !lease.is_lost()) {
+            return Ok(());
+        }
+        (self.lease, self.has_missed_file) = (None, true);
+        self.check_volume()?;
         self.check_manifest_is_own()?;
         let lease = match Lease::take(&self.target, &self.objects, self.next.writer) {
             Err(ArchiveError::InUse { .. }) => return Err(ArchiveError::TakenOver(self.target.clone())),
@@ -308,10 +338,28 @@ impl Writer {
         Ok(())
     }
 
+    /// A removed folder is made again, but not below a bare mount point: it would fill another disk, and be hidden later.
+    fn check_volume(&mut self) -> Result<(), ArchiveError> {
+        let Target::Folder(root) = &self.target else {
+            return Ok(());
+        };
+        let device = folder::device(root);
+        if device != self.device && !root.join(MANIFEST).exists() {
+            return Err(ArchiveError::Store {
+                action: "write",
+                place: self.target.to_string(),
+                why: "its volume is gone; mount it again, or restart the backup to begin a new one there".to_owned(),
+                is_transient: false,
+            });
+        }
+        self.device = device;
+        Ok(())
+    }
+
     /// Checks that no other writer has replaced the manifest, and prepares to replace a lost or damaged one.
     fn check_manifest_is_own(&mut self) -> Result<(), ArchiveError> {
         let Some(found) = self.objects.read(MANIFEST)? else {
-            self.version = Version::Absent;
+            (self.version, self.has_missed_file) = (Version::Absent, true);
             return Ok(());
         };
         let is_own = match Manifest::decode(&found.bytes, &self.target) {
@@ -330,6 +378,10 @@ impl Writer {
 impl Writer {
     pub(super) fn end_log_file(&mut self) {
         self.log = None;
+    }
+
+    pub(super) const fn pretend_other_device(&mut self) {
+        self.device = Some(u64::MAX);
     }
 
     pub(super) fn lose_lease(&mut self) {

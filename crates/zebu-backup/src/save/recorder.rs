@@ -26,6 +26,8 @@ const COMMIT_EVERY: Duration = Duration::from_secs(1);
 const IDLE_COMMIT_EVERY: Duration = Duration::from_secs(5);
 const COMMIT_BYTES: usize = 8 << 20;
 const EXPIRE_EVERY: Duration = Duration::from_secs(60);
+/// How often the target is asked whether it still has the newest part.
+const CHECK_EVERY: Duration = Duration::from_secs(10);
 /// How long a single copy waits for a leader after the first attempt has failed.
 const ELECTION_MAX: Duration = Duration::from_secs(10);
 /// How long a stopping backup waits for the writes that were acknowledged before the signal.
@@ -63,6 +65,7 @@ pub(super) struct Recorder<'s> {
     committed: (Option<Zxid>, Instant),
     began: Instant,
     expired_at: Instant,
+    checked_at: Instant,
     /// Parts that keep their snapshot, because the files before it are damaged.
     spared: BTreeSet<String>,
     mismatches: u32,
@@ -111,6 +114,7 @@ impl<'s> Recorder<'s> {
             committed: (last.map(|last| last.zxid), Instant::now()),
             began: Instant::now(),
             expired_at: Instant::now(),
+            checked_at: Instant::now(),
             spared: BTreeSet::new(),
             mismatches: 0,
             failure: None,
@@ -132,6 +136,7 @@ impl<'s> Recorder<'s> {
                 is_busy = self.step()? && stopped.elapsed() < 5 * STOP_MAX;
             }
             self.commit()?;
+            self.replace_lost_part()?;
         } else if self.is_live
             && (self.writer.needs_part() || self.newest().is_some_and(|part| part.first != part.last))
         {
@@ -173,11 +178,33 @@ impl<'s> Recorder<'s> {
         } else if is_idle {
             self.publish();
         }
+        if self.save.follows && (self.writer.has_missed_file() || self.checked_at.elapsed() >= CHECK_EVERY) {
+            self.replace_lost_part()?;
+        }
         if self.tree.is_some() && self.expired_at.elapsed() >= expire_every(self.save) {
             self.expire();
             self.thin_out();
         }
         Ok(had_event)
+    }
+
+    /// Begins a new part if files of the newest one have vanished, because further logs could not be restored.
+    fn replace_lost_part(&mut self) -> Result<(), SaveError> {
+        if self.tree.is_none() {
+            return Ok(());
+        }
+        self.checked_at = Instant::now();
+        let Err(error) = self.writer.check_newest_part() else {
+            return Ok(());
+        };
+        self.save.metrics.store_errors.fetch_add(1, Relaxed);
+        if !error.is_damage() {
+            tracing::warn!(%error, "the newest part of the backup cannot be checked");
+            return Ok(());
+        }
+        tracing::error!(%error, "the target has lost files; storing a new snapshot. Find out what removes them; `zebu backup list` shows what is left");
+        self.commit()?;
+        self.begin_part()
     }
 
     /// Records that the newest state was current at a steady time.

@@ -181,3 +181,42 @@ fn changed_number_of_the_format_is_damage_and_a_later_format_is_not() {
         assert_eq!(error.is_damage(), is_damage, "{error}");
     }
 }
+
+#[test]
+fn writer_notices_each_vanished_file_and_a_new_part_is_sound() {
+    for lost in ["snapshot.0.snappy", "log.1", ""] {
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("backup");
+        let mut script = Script::in_folder(&root);
+        script.snapshot().write(2).commit().writer.end_log_file();
+        script.writer.check_newest_part().unwrap();
+        match files_below(&root)
+            .iter()
+            .find(|path| !lost.is_empty() && path.ends_with(lost))
+        {
+            Some(path) => fs::remove_file(path).unwrap(),
+            None => fs::remove_dir_all(&root).unwrap(),
+        }
+        script.write(2).commit();
+        assert_eq!(script.writer.has_missed_file(), lost.is_empty());
+        assert!(script.writer.check_newest_part().unwrap_err().is_damage(), "{lost}");
+        script.snapshot().write(1).commit().check_from(Zxid(4));
+        script.writer.check_newest_part().unwrap();
+    }
+}
+
+#[test]
+fn writer_waits_for_a_volume_that_is_gone() {
+    let dir = tempfile::tempdir().unwrap();
+    let (root, away) = (dir.path().join("backup"), dir.path().join("away"));
+    let mut script = Script::in_folder(&root);
+    script.snapshot().write(2).commit().writer.pretend_other_device();
+    fs::rename(&root, &away).unwrap();
+    let error = script.write(1).writer.commit().unwrap_err();
+    assert!(
+        error.to_string().contains("mount it again") && !root.exists(),
+        "{error}"
+    );
+    fs::rename(&away, &root).unwrap();
+    script.commit().check_from(Zxid::ZERO);
+}
