@@ -53,11 +53,24 @@ pub(crate) fn is_restored(id: EnsembleId, epoch: Epoch) -> bool {
 
 /// Stands in for the id of a source that has none. The oldest top node is the same at most moments of a history.
 fn lineage_of(tree: &Tree) -> EnsembleId {
+    let (czxid, ctime) = top_nodes(tree).min().unwrap_or_default();
+    EnsembleId(u64::from(crc32fast::hash([czxid, ctime].map(i64::to_be_bytes).as_flattened())) << 32)
+}
+
+/// Returns the zxid and time at which each lasting child of the root was created.
+pub(super) fn top_nodes(tree: &Tree) -> impl Iterator<Item = (i64, i64)> {
     let names = tree.node("/").into_iter().flat_map(|root| root.children());
     let stats = names.filter_map(|name| Some(tree.node(&format!("/{name}"))?.stored_stat()));
     let lasting = stats.filter(|stat| stat.czxid > Zxid::ZERO && stat.ephemeral_owner == 0);
-    let (czxid, ctime) = lasting.map(|stat| (stat.czxid.0, stat.ctime)).min().unwrap_or_default();
-    EnsembleId(u64::from(crc32fast::hash([czxid, ctime].map(i64::to_be_bytes).as_flattened())) << 32)
+    lasting.map(|stat| (stat.czxid.0, stat.ctime))
+}
+
+/// Returns the zxid that a restore of `tree` into `epoch` gets.
+pub(super) fn restored_zxid(tree: &Tree, epoch: Epoch) -> Zxid {
+    // Servers take equal zxids for equal trees. If members are restored to different moments by mistake, different
+    // counters make the leader send its tree. 28 bits leave a standalone server room to count on.
+    let counter = 1 + (tree.digest() % (1 << 28)).cast_signed();
+    Zxid(Zxid::epoch_start(epoch).0 + counter)
 }
 
 /// What became of a tree that was prepared for a new ensemble.
@@ -78,10 +91,7 @@ impl Restored {
     /// tree comes from.
     pub fn prepare(tree: &mut Tree, epoch: Epoch, source: Option<EnsembleId>) -> Self {
         let lineage = source.unwrap_or_else(|| lineage_of(tree)).0 & LINEAGE;
-        // Servers take equal zxids for equal trees. If members are restored to different moments by mistake, different
-        // counters make the leader send its tree. 28 bits leave a standalone server room to count on.
-        let counter = 1 + (tree.digest() % (1 << 28)).cast_signed();
-        let zxid = Zxid(Zxid::epoch_start(epoch).0 + counter);
+        let zxid = restored_zxid(tree, epoch);
         let mut ended: BTreeSet<SessionId> = tree.sessions().map(|(session, _)| session).collect();
         let (sessions, nodes) = (ended.len(), tree.node_count());
         ended.extend(
@@ -180,6 +190,7 @@ pub(super) fn write(
 ) -> Result<(), PastError> {
     let outer = parent(target);
     let (unfinished, dir) = (outer.join(UNFINISHED), outer.join(UNFINISHED).join(VERSION_DIR));
+    create_for_owner(outer).map_err(PastError::io("create", outer))?;
     // The store's lock keeps a second restore out.
     let store = Store::open(Arc::new(RealDisk), StoreOptions::new(&unfinished))?;
     let fill = || {
@@ -197,6 +208,20 @@ pub(super) fn write(
 
 pub(super) fn parent(version_dir: &Path) -> &Path {
     version_dir.parent().unwrap_or(version_dir)
+}
+
+/// Creates a directory and its missing parents for the owner of the directory that gets them.
+fn create_for_owner(dir: &Path) -> io::Result<()> {
+    let dir = std::path::absolute(dir)?;
+    let missing = Vec::from_iter(dir.ancestors().take_while(|path| !path.exists()));
+    fs::create_dir_all(&dir)?;
+    missing
+        .iter()
+        .rev()
+        .try_for_each(|new| match fs::metadata(parent(new))? {
+            owner if owner.uid() != 0 => give_to(&owner, new),
+            _ => Ok(()),
+        })
 }
 
 /// Gives the files in `dir` to the user who runs the server: the owner of `target`, or of the directory that has it.

@@ -42,6 +42,10 @@ pub enum PastError {
     InnerDirectory(PathBuf),
     #[error("the server seems to be running: {0}. Nothing was changed. Stop it first")]
     Running(String),
+    #[error("{} has logs that cannot belong to the data in {}, so they may be those of another server. Nothing was changed. Check dataDir and dataLogDir. If this server has really lost its dataDir, rename the folder with the logs and run the command again", .0.display(), .1.display())]
+    ForeignLogs(PathBuf, PathBuf),
+    #[error("{} does not exist, and the configuration names it by a relative path. Nothing was changed. Run the command in the server's working directory; for a new server, create the directory first", .0.display())]
+    RelativeDirectory(PathBuf),
     #[error("{why}. {}", match last_good {
         Some(mark) => format!("The last good moment before the damage is --zxid {}", mark.zxid),
         None => "No moment before the damage can be restored".to_owned(),
@@ -99,6 +103,10 @@ pub enum Doubt {
     LostLog { path: PathBuf, last: Zxid },
     #[error("the log has lost its end, because the server had synced {synced}; the last good moment is --zxid {last}")]
     ShortLog { last: Zxid, synced: Zxid },
+    #[error(
+        "the logs end before the snapshot at {0}, so they may be an older copy; check --from-log-dir, or name that moment with --zxid {0}"
+    )]
+    OlderLog(Zxid),
     #[error("{}", Warning::NoLog(.0.clone()))]
     NoLog(PathBuf),
 }
@@ -139,6 +147,14 @@ pub enum Warning {
         "a snapshot was being restored through the admin port at that moment, so the tree mixes two states; the restore began at {0}"
     )]
     UnfinishedRestore(Zxid),
+    #[error(
+        "this server has writes up to zxid {server}, but the source ends at {end}. If they are wanted, restore all members from this server's old data instead"
+    )]
+    NewerWrites { server: Zxid, end: Zxid },
+    #[error("the source seems to be of another ensemble than this server's old data: {0}. Check --from and --config")]
+    OtherEnsemble(&'static str),
+    #[error("{0}; sequence numbers that were given out there may be given out again")]
+    UnknownCounters(String),
 }
 
 impl Warning {

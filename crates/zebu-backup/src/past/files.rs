@@ -35,6 +35,8 @@ pub(super) struct Files {
     pub(super) notes: Notes,
     /// Whether the logs cannot be in another directory.
     pub(super) has_all_logs: bool,
+    /// Whether the logs come from a directory that was named for them.
+    pub(super) has_log_dir: bool,
     /// The highest epoch in the names of the files and in `currentEpoch`.
     pub(super) epoch: Epoch,
     /// The epoch in `acceptedEpoch`, or 0.
@@ -90,6 +92,7 @@ impl Files {
             disk,
             is_single_snapshot: logs_in.is_none(),
             has_all_logs: dir.is_none() || is_part.is_some(),
+            has_log_dir: log_dir.is_some(),
             lost_log: lost
                 .zip(logs_in)
                 .map(|(lost, dir)| dir.join(format!("log.{:x}", lost.start().0))),
@@ -117,6 +120,7 @@ impl Files {
             disk: parts.first().map_or(Arc::new(RealDisk), |part| part.disk.clone()),
             is_single_snapshot: false,
             has_all_logs: true,
+            has_log_dir: false,
             lost_log: None,
             notes: Notes::default(),
             epoch: zxids.max().unwrap_or_default().epoch(),
@@ -155,6 +159,40 @@ impl Files {
         } else {
             (self.may_lack_log() || was_restarted).then(|| Doubt::NoLog(self.path.clone()))
         }
+    }
+
+    /// Returns a doubt if a user has combined snapshots with logs that end before the newest one, at `last`. `is_logged`
+    /// says that the log's last transaction leads to that snapshot's tree, or that no digest can tell.
+    pub(super) fn doubt_of_log_dir(&self, last: Zxid, is_logged: bool) -> Option<Doubt> {
+        // A standalone Java server leaves the notes of a restore as they are.
+        let is_noted = self.notes.newest_log.is_some() || self.notes.awaits_first_log && !self.has_epoch_of_restore();
+        if !self.has_log_dir || self.has_all_logs || is_noted {
+            return None;
+        }
+        // No transaction has the zxid of an epoch's start.
+        let is_older = self.end_of_log()? < last && (last.counter() != 0 || !is_logged);
+        is_older.then_some(Doubt::OlderLog(last))
+    }
+
+    /// Returns the last transaction that can be read.
+    fn end_of_log(&self) -> Option<Zxid> {
+        self.logs.chunks(1).rev().find_map(|file| {
+            let mut last = None;
+            let _ = self.scan(file, &|_| (), |found| {
+                if let Scanned::Txn(record) = found {
+                    last = Some(record.header.zxid);
+                }
+                ControlFlow::<()>::Continue(())
+            });
+            last
+        })
+    }
+
+    /// Returns the last write that the log or the name of a snapshot shows.
+    pub(super) fn last_write(&self) -> Zxid {
+        let named = self.snapshots.iter().map(|file| file.zxid);
+        let writes = named.filter(|zxid| zxid.counter() != 0).chain(self.end_of_log());
+        writes.max().unwrap_or_default()
     }
 
     /// Returns a snapshot that has transactions between two neighbours in the log. A Java server that catches up by a

@@ -94,6 +94,9 @@ impl Files {
         loaded.doubt = loaded.doubt.or(later_doubt);
         if target.is_none() {
             let short = self.doubt_of_end(loaded.tree.last_zxid(), loaded.has_digest);
+            let is_logged = loaded.time.is_some() || !loaded.has_digest;
+            let older = || self.doubt_of_log_dir(loaded.tree.last_zxid(), is_logged);
+            let short = if loaded.txns == 0 { short.or_else(older) } else { short };
             loaded.doubt = short.or(loaded.doubt);
         }
         loaded.warnings.extend(damaged.into_iter().map(Warning::Snapshot));

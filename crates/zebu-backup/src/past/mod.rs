@@ -12,16 +12,20 @@
 //! | `history.rs` | lists the changes of a subtree |
 //! | `directory.rs` | writes a new data directory |
 //! | `server.rs` | replaces the data of a stopped server |
+//! | `old_data.rs` | compares that data with the source |
+//! | `counters.rs` | finds the sequence numbers that were given out after a moment |
 //! | `nodes.rs` | gives a loaded tree to the client: for the shell, and to restore a subtree |
 
 mod backup;
 mod clock;
+mod counters;
 mod directory;
 mod error;
 mod files;
 mod history;
 mod load;
 mod nodes;
+mod old_data;
 mod server;
 mod source;
 #[cfg(test)]
@@ -34,6 +38,7 @@ pub use directory::{NewDirectory, Restored, raised_epoch};
 pub use error::{Doubt, PastError, Warning};
 pub use history::{Change, ChangeKind, Listed, Query};
 pub use load::Loaded;
+pub use old_data::OldData;
 pub use server::{Aside, StoppedServer};
 pub use source::Source;
 

@@ -4,11 +4,13 @@ use std::ops::{ControlFlow, Range, RangeInclusive};
 use std::path::Path;
 use std::sync::Arc;
 
+use zebu_client::subtree::Subtree;
 use zebu_proto::quorum::EnsembleId;
 use zebu_proto::{Epoch, Zxid};
 
 use super::backup::{Reader, times_of};
 use super::clock::CLOCK_ERROR_MS_MAX;
+use super::counters::Counters;
 use super::files::Files;
 use super::history::History;
 use super::{Listed, Loaded, Moment, PastError, Progress, Query, Reporter, Warning};
@@ -115,6 +117,28 @@ impl Source {
             }
             Kind::Backup(archive) => archive.parts().last().map_or(Epoch(0), |part| part.last.zxid.epoch()),
         }
+    }
+
+    /// Returns the last write that the source has.
+    pub(super) fn last_write(&self) -> Zxid {
+        match &self.kind {
+            Kind::Files(files) | Kind::Remains(files, _) => files.last_write(),
+            Kind::Backup(archive) => archive.parts().last().map_or(Zxid::ZERO, |part| part.last.zxid),
+        }
+    }
+
+    /// Raises the sequence counters of `subtree`, which is that of the moment `after`, to the highest ones that the
+    /// source shows later. Returns a warning if a part of that history is missing.
+    ///
+    /// # Errors
+    /// If a backup cannot be read.
+    pub fn raise_counters(&self, subtree: &mut Subtree, after: Zxid) -> Result<Option<Warning>, PastError> {
+        let mut counters = Counters::new(subtree, after, &self.report);
+        match &self.kind {
+            Kind::Files(files) | Kind::Remains(files, _) => counters.read_files(files),
+            Kind::Backup(archive) => counters.read_backup(archive)?,
+        }
+        Ok(counters.finish())
     }
 
     /// Returns the id of the ensemble that the data comes from, if the source has one.

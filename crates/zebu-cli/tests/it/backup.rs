@@ -547,3 +547,119 @@ fn wrong_places_and_periods_are_refused() {
     site.wipe();
     site.expect(SAVE, 1, "must run on its machine");
 }
+
+const RESTORE: &str = "restore --from backup --config zoo.cfg";
+
+/// Returns a stopped server with a `dataLogDir` and a backup.
+fn stopped_with_backup() -> Site {
+    let mut site = Site::new(Kind::Standalone);
+    site.wipe();
+    site.configure("dataLogDir=./logs");
+    site.restart();
+    site.write("a", 1);
+    site.expect(SAVE, 0, "saved");
+    site.server = None;
+    site
+}
+
+#[test]
+fn restore_refuses_directories_that_are_in_use_or_not_the_meant_ones() {
+    let mut site = stopped_with_backup();
+    for define in ["dataDir", "dataLogDir", "datadir"] {
+        site.expect(&format!("{RESTORE} -D {define}=drill"), 2, "Nothing was changed");
+    }
+    site.expect(&format!("{RESTORE} -D clientPort=1 --dry-run"), 0, "overrides it");
+    let log = site.path("logs/version-2/log.1");
+    if cfg!(target_os = "linux") {
+        let _like_java = fs::File::options().append(true).open(&log).unwrap();
+        site.expect(RESTORE, 1, "log.1 open for writing");
+    }
+    site.wipe();
+    site.expect(RESTORE, 1, "working directory");
+    fs::create_dir(site.path("data")).unwrap();
+    site.expect(RESTORE, 1, "cannot belong");
+    assert!(log.exists());
+    fs::rename(site.path("logs/version-2"), site.path("logs/old")).unwrap();
+    site.expect(&format!("{RESTORE} --dry-run"), 0, "no old data");
+    let whole = site.path("data").canonicalize().unwrap();
+    site.expect(RESTORE, 0, &format!("into {}.", whole.display()));
+}
+
+#[test]
+fn repeated_or_interrupted_restore_keeps_its_epoch_and_names_the_old_data() {
+    let mut site = stopped_with_backup();
+    let own = "restore --from data --config zoo.cfg";
+    let [data, logs] = ["data", "logs"].map(|dir| format!("{dir}/version-2.before-restore-200000"));
+    // As after a kill just before the exchange.
+    site.expect("restore --from backup --data-dir new", 0, "");
+    fs::rename(site.path("new/version-2"), site.path(&data)).unwrap();
+    let [data, logs] = [data, logs].map(|dir| format!("{dir}-2"));
+    site.expect(own, 0, "epoch 200000");
+    site.expect(own, 1, &format!("{logs} --epoch 200000"));
+    site.expect(RESTORE, 0, "epoch 200000");
+    // As after a kill before the logs were moved, and before the new data was in place.
+    fs::rename(site.path(&logs), site.path("logs/version-2")).unwrap();
+    site.expect(own, 1, "logs/version-2 --epoch 200000");
+    fs::remove_dir_all(site.path("data/version-2")).unwrap();
+    site.expect(own, 1, &format!("{data} --from-log-dir"));
+    let advised = format!("restore --from {data} --from-log-dir logs --epoch 200000 --config zoo.cfg");
+    site.expect(&advised, 0, &format!("{data}."));
+    site.restart();
+    assert_eq!(site.names(), "[a0, zookeeper]");
+}
+
+#[test]
+fn restore_points_out_a_stale_source_and_that_of_another_ensemble() {
+    for kind in [Kind::Standalone, Kind::Leader] {
+        let [mut site, other] = [kind; 2].map(Site::new);
+        for site in [&site, &other] {
+            site.write("a", 1);
+            site.expect(SAVE, 0, "saved");
+        }
+        let last = site.write("b", 1);
+        site.server = None;
+        site.expect(
+            &format!("{RESTORE} --dry-run"),
+            0,
+            &format!("writes up to zxid {last:#x}"),
+        );
+        let foreign = format!("restore --from {} --config zoo.cfg", other.path("backup").display());
+        site.expect(&format!("{foreign} --dry-run"), 0, "another ensemble");
+    }
+}
+
+#[test]
+fn snapshots_without_notes_are_refused_with_logs_that_end_before_them() {
+    let site = stopped_with_backup();
+    site.expect(RESTORE, 0, "");
+    for entry in fs::read_dir(site.path("data/version-2")).unwrap().flatten() {
+        if entry.file_name().to_string_lossy().starts_with("zebu.") {
+            fs::remove_file(entry.path()).unwrap();
+        }
+    }
+    let restore = "restore --from data --from-log-dir logs/version-2.before-restore-200000 --data-dir new";
+    site.expect(restore, 1, "older copy");
+}
+
+#[test]
+fn missing_directory_is_created_for_the_owner_of_its_parent() {
+    let site = stopped_with_backup();
+    fs::create_dir(site.path("home")).unwrap();
+    // Only root can give the folder away. Any other user is its owner already.
+    let _ = chown(site.path("home"), Some(65534), Some(65534));
+    site.expect("restore --from backup --data-dir home/zk/data", 0, "");
+    let owner = |path: &str| site.path(path).metadata().unwrap().uid();
+    for path in ["home/zk", "home/zk/data", "home/zk/data/version-2/currentEpoch"] {
+        assert_eq!(owner(path), owner("home"), "{path}");
+    }
+}
+
+#[test]
+fn backup_begins_again_when_its_folder_is_removed() {
+    let site = Site::new(Kind::Standalone);
+    let mut backup = site.follow("");
+    site.await_stored(&mut backup, site.write("a", 1));
+    fs::rename(site.path("backup"), site.path("removed")).unwrap();
+    site.await_stored(&mut backup, site.write("b", 1));
+    site.expect("shell --from backup ls /", 0, "[a0, b0, zookeeper]");
+}

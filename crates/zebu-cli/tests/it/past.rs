@@ -289,12 +289,16 @@ fn restored_parent_without_children_gives_out_no_number_again() {
     }
     let zxid = client.ask(&Op::delete("/app/numbers", -1)).zxid - 1;
     // First the parent is missing; then the application has created it again.
-    for meanwhile in ["true", "zebu shell -s $S create /app/numbers new"] {
+    for (meanwhile, next) in [("true", 50), ("zebu shell -s $S create /app/numbers new", 51)] {
         scene.run(
             &format!("{meanwhile} && zebu restore --from data --zxid {zxid} --path /app -s $S"),
             0,
         );
-        scene.says("zebu shell -s $S create -s -e /app/numbers/n-", 0, "n-0000000050");
+        scene.says(
+            "zebu shell -s $S create -s -e /app/numbers/n-",
+            0,
+            &format!("n-{next:010}"),
+        );
         scene.run("zebu shell -s $S deleteall /app/numbers", 0);
     }
 }
@@ -372,5 +376,26 @@ fn advised_commands_undo_a_deletion_that_was_repeated() {
     for ((_, command), expected) in advised.into_iter().zip(["[a, b, c]", "[a, b, c, late]"]) {
         scene.run(&format!("zebu {}", command.replace("SERVER", "$S")), 0);
         scene.says("zebu shell -s $S ls /app", 0, expected);
+    }
+}
+
+#[test]
+fn numbers_that_were_given_out_after_the_moment_are_not_given_out_again() {
+    let scene = Scene::new("");
+    let mut client = scene.session();
+    let zxid = client.ask(&Op::create("/numbers", "")).zxid;
+    scene.run("zebu backup save --config zoo.cfg --to backup", 0);
+    for _ in 0..9 {
+        client.create_as("/numbers/n-", b"", Mode::Sequential);
+    }
+    scene.run("zebu backup save --config zoo.cfg --to backup", 0);
+    // The log shows the numbers; of the single copies, only the later snapshot does.
+    for source in ["data", "backup"] {
+        scene.run("zebu shell -s $S deleteall /numbers", 0);
+        scene.run(
+            &format!("zebu restore --from {source} --zxid {zxid} --path /numbers -s $S"),
+            0,
+        );
+        scene.says("zebu shell -s $S create -s /numbers/n-", 0, "n-0000000009");
     }
 }

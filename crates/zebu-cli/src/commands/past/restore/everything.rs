@@ -5,15 +5,15 @@ use std::path::Path;
 
 use indicatif::ProgressBar;
 use serde_json::{Value as Json, json};
-use zebu_backup::past::{Aside, Doubt, NewDirectory, PastError, Restored, StoppedServer, raised_epoch};
+use zebu_backup::past::{Aside, Doubt, NewDirectory, OldData, PastError, Restored, StoppedServer, raised_epoch};
 use zebu_proto::{Epoch, Zxid};
-use zebu_server::config::Config;
+use zebu_server::config::{Config, Level, Notice, Place};
 use zebu_tree::Tree;
 
 use super::{Restore, printed};
 use crate::common::exit_codes::Failure;
 use crate::common::size::size;
-use crate::common::source::{Reading, failed};
+use crate::common::source::{Reading, failed, note};
 use crate::common::text::one_line;
 
 /// A tree that is ready to be written.
@@ -44,18 +44,46 @@ impl Restore {
 
     pub(super) fn restore_server(&self, file: &Path) -> Result<(), Failure> {
         let loaded = Config::load(Some(file), &self.defines.properties());
-        let (config, _) = loaded.map_err(|error| Failure::of_arguments(error.to_string()))?;
-        let (dir, is_member) = (config.data_dir.clone(), config.is_distributed());
+        let (config, notices) = loaded.map_err(|error| Failure::of_arguments(error.to_string()))?;
+        let mut warnings = relevant_warnings(&notices)?;
+        warnings
+            .iter()
+            .for_each(|warning| note(format_args!("warning: {warning}")));
+        let dir = std::path::absolute(&config.data_dir).map_err(failed)?;
+        let is_member = config.is_distributed();
         let server = StoppedServer::check(config).map_err(failed)?;
         let is_own = server.has_data_in(Path::new(&self.source.from));
+        if is_own {
+            self.check_is_no_repetition(&server)?;
+        }
         let reading = match is_own && self.source.from_log_dir.is_none() {
             true => Reading::of(server.source().map_err(failed)?)?,
             false => self.source.open()?,
         };
+        let has_own_logs = self
+            .source
+            .from_log_dir
+            .as_ref()
+            .map_or(is_own, |logs| server.has_logs_in(logs));
+        let old = (!is_own || !has_own_logs).then(|| OldData::read(&server, &reading.source));
         let mut prepared = self.prepare(&reading, Some(&server))?;
+        if let Some(warning) = old.and_then(|old| old.warning(&prepared.tree)) {
+            note(format_args!("warning: {warning}"));
+            warnings.push(warning.to_string());
+        }
+        if let Some(listed) = prepared.report["warnings"].as_array_mut() {
+            listed.extend(warnings.into_iter().map(Json::from));
+        }
         let epoch = prepared.restored.zxid.epoch();
         let aside = server.aside(epoch);
-        let command = self.command_for_others(&prepared, file, Some(&aside).filter(|_| is_own));
+        let moved = Aside {
+            data: aside.data.clone().filter(|_| is_own && !self.dry_run),
+            logs: aside.logs.clone().filter(|_| has_own_logs && !self.dry_run),
+        };
+        let command = self.command_for_others(&prepared, file, moved);
+        // After a repetition or an interruption, the data that matters was moved by the run before.
+        let is_again = server.unused_restore().is_some() || server.newest_snapshot().is_none();
+        let earlier = server.earlier_data().data.filter(|_| is_again);
         self.write(|progress| server.write(&mut prepared.tree, &prepared.restored, &aside, progress))?;
 
         let kept = Vec::from_iter(
@@ -67,8 +95,11 @@ impl Restore {
         prepared.report["setAside"] = json!(kept);
         prepared.report["otherMembers"] = json!(is_member.then_some(&command));
         let verb = if self.dry_run { "would be" } else { "is" };
-        let mut advice =
-            Vec::from_iter((!kept.is_empty()).then(|| format!("The old data {verb} kept in {}.", kept.join(" and "))));
+        let mut advice = vec![match kept.is_empty() {
+            true => "There was no old data. If this server had some, check dataDir.".to_owned(),
+            false => format!("The old data {verb} kept in {}.", kept.join(" and ")),
+        }];
+        advice.extend(earlier.map(|dir| format!("The data from before an earlier restore is in {}.", dir.display())));
         advice.push(format!("Servers start in epoch {epoch}."));
         if is_member {
             let is_local = Path::new(&self.source.from).exists();
@@ -85,11 +116,35 @@ impl Restore {
         self.report(prepared, &dir, &advice)
     }
 
+    /// A restore of the result of a restore would raise the epoch again, and this member could not join the others.
+    fn check_is_no_repetition(&self, server: &StoppedServer) -> Result<(), Failure> {
+        let earlier = server.earlier_data();
+        let (state, epoch) = match server.unused_restore() {
+            Some(epoch) if self.epoch.is_none_or(|named| named <= epoch.0) => ("is already restored", epoch),
+            None if server.newest_snapshot().is_none() && earlier.data.is_some() => {
+                ("has no data after an interrupted restore", server.newest_restore())
+            }
+            _ => return Ok(()),
+        };
+        let logs = earlier.logs.map(|logs| format!(" --from-log-dir {}", logs.display()));
+        let source = earlier.data.map_or_else(
+            || "the first source".to_owned(),
+            |data| format!("its old data: --from {}{}", data.display(), logs.unwrap_or_default()),
+        );
+        Err(failed(format_args!(
+            "this server {state} into epoch {epoch}. Nothing was changed. To restore it again, or to see the command for the other members, give {source} --epoch {epoch}"
+        )))
+    }
+
     fn prepare(&self, reading: &Reading, server: Option<&StoppedServer>) -> Result<Prepared, Failure> {
         let (loaded, report) = self.load(reading)?;
         let (mut tree, doubt) = (loaded.tree, loaded.doubt);
         let moment = tree.last_zxid();
-        let epoch = self.choose_epoch(reading.source.newest_epoch().max(moment.epoch()), server)?;
+        let newest = reading.source.newest_epoch().max(moment.epoch());
+        // Other members may have the same restore already, so a repetition keeps its epoch.
+        let repeated = server.and_then(|server| server.unused_restore_of(&tree));
+        let named = self.epoch.map(Epoch).or(repeated.filter(|epoch| *epoch > newest));
+        let epoch = Self::choose_epoch(named, newest, server)?;
         Ok(Prepared {
             restored: Restored::prepare(&mut tree, epoch, reading.source.ensemble()),
             tree,
@@ -100,8 +155,7 @@ impl Restore {
     }
 
     /// Returns an epoch above `newest`, which is that of the source, and above all that the server has seen.
-    fn choose_epoch(&self, newest: Epoch, server: Option<&StoppedServer>) -> Result<Epoch, Failure> {
-        let named = self.epoch.map(Epoch);
+    fn choose_epoch(named: Option<Epoch>, newest: Epoch, server: Option<&StoppedServer>) -> Result<Epoch, Failure> {
         // The command may be repeated on a member that has not been started since.
         let server = server.filter(|server| !named.is_some_and(|epoch| server.is_unused_restore(epoch)));
         let seen = server.map_or(Epoch(0), StoppedServer::newest_epoch);
@@ -119,8 +173,7 @@ impl Restore {
     }
 
     /// `moved` is where the source goes, if it is the server's own data.
-    fn command_for_others(&self, prepared: &Prepared, file: &Path, moved: Option<&Aside>) -> String {
-        let moved = moved.filter(|_| !self.dry_run).cloned().unwrap_or_default();
+    fn command_for_others(&self, prepared: &Prepared, file: &Path, moved: Aside) -> String {
         // The command is run in another working directory. A bucket is no path here, and keeps its name.
         let whole = |path: &Path| {
             std::path::absolute(path)
@@ -180,4 +233,24 @@ impl Restore {
         let mut lines = [&summary].into_iter().chain(advice);
         printed(lines.try_for_each(|line| writeln!(io::stdout(), "{}", one_line(line))))
     }
+}
+
+/// Returns the warnings about `-D`, and about the settings by which the server's data is found and seen to be in use.
+/// Fails if the user has named another directory than the one that would be replaced.
+fn relevant_warnings(notices: &[Notice]) -> Result<Vec<String>, Failure> {
+    let mut relevant = Vec::new();
+    for notice in notices.iter().filter(|notice| notice.level() == Level::Warning) {
+        // The text also has the key that a misspelt one resembles.
+        let text = notice.kind.to_string().to_lowercase();
+        let is_about_directory = text.contains("datadir") || text.contains("datalogdir");
+        if is_about_directory && matches!(notice.place, Place::Argument | Place::Variable(_)) {
+            return Err(Failure::of_arguments(format!(
+                "{notice}. Nothing was changed. To restore into another directory, use --data-dir, or a copy of the configuration with its own dataDir and dataLogDir"
+            )));
+        }
+        if is_about_directory || text.contains("clientport") || notice.place == Place::Argument {
+            relevant.push(notice.to_string());
+        }
+    }
+    Ok(relevant)
 }

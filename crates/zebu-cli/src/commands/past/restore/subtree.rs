@@ -31,17 +31,21 @@ impl Restore {
     pub(super) fn restore_subtree(&self, path: &str, servers: &Servers) -> Result<(), Failure> {
         let connector = self.session.connector(servers)?;
         let path = parse_path(&format!("{}{path}", servers.chroot)).map_err(failed)?;
-        let (loaded, mut report) = self.load(&self.source.open()?)?;
+        let reading = self.source.open()?;
+        let (loaded, mut report) = self.load(&reading)?;
         let zxid = loaded.tree.last_zxid();
-        let subtree = loaded.subtree(&path).ok_or_else(|| {
+        let mut subtree = loaded.subtree(&path).ok_or_else(|| {
             failed(format_args!("{path} did not exist at zxid {zxid}. `zebu history` shows when it did; give that moment with --zxid or --time"))
         })?;
         drop(loaded);
+        let unknown = reading.source.raise_counters(&mut subtree, zxid).map_err(failed)?;
+        drop(reading);
         let client = connector.connect(|_| ()).map_err(failed)?;
         let plan = self.carry_out(&client, subtree);
         client.close();
         let (plan, obstacle) = plan?;
-        let warnings: Vec<String> = obstacle.into_iter().chain(warnings(&plan)).collect();
+        let unknown = unknown.iter().map(ToString::to_string);
+        let warnings: Vec<String> = unknown.chain(obstacle).chain(warnings(&plan)).collect();
         report["path"] = json!(path);
         if let Some(listed) = report["warnings"].as_array_mut() {
             listed.extend(warnings.iter().map(|warning| json!(warning)));
