@@ -37,6 +37,16 @@ pub enum StoreError {
         /// Path of the missing `version-2` directory.
         path: PathBuf,
     },
+    /// A restore was interrupted between moving the old data aside and putting the new data in its place.
+    #[error(
+        "{} shows that a restore was interrupted while it replaced version-2. Repeat the restore; to start without \
+         data instead, delete that file",
+        marker.display()
+    )]
+    InterruptedRestore {
+        /// Path of the [`SWAP_MARKER`](crate::SWAP_MARKER).
+        marker: PathBuf,
+    },
     /// Another server is using this directory.
     #[error("{} is held by another process: two servers must never share a data directory", path.display())]
     Locked {
@@ -257,6 +267,7 @@ impl StoreError {
             | Self::NotANumber { path }
             | Self::EpochContradiction { path, .. } => Some(path),
             Self::MissingDirectory { .. }
+            | Self::InterruptedRestore { .. }
             | Self::Locked { .. }
             | Self::Misplaced { .. }
             | Self::Record { .. }

@@ -8,6 +8,9 @@ use crate::{Disk, RecoverySink, Sections, StoreError, snapshot};
 
 /// Subdirectory of `dataDir` and `dataLogDir` that holds the data files. The number is the format version.
 pub const VERSION_DIR: &str = "version-2";
+/// The file beside [`VERSION_DIR`] while a restore replaces that directory in several steps. If the directory is missing
+/// then, the server is not new.
+pub const SWAP_MARKER: &str = "zebu.restoring";
 /// Prefix for files that are still being written. Opening a store removes any that were left behind.
 ///
 /// This has to be a prefix, because Java ZooKeeper reads every file whose name starts with `log.<number>` or

@@ -54,7 +54,7 @@ pub use damage::{REPAIR_REQUESTED, RepairRequest, noted_damage};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, RealDisk, SECTOR_BYTES};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};
-pub use layout::{Compression, LogFile, SnapshotFile, VERSION_DIR, list_logs, list_snapshots};
+pub use layout::{Compression, LogFile, SWAP_MARKER, SnapshotFile, VERSION_DIR, list_logs, list_snapshots};
 pub use log::{LogIterator, LogRecord, LogRolls, LogTail, LogWriter, records};
 pub use log_part::{LogPart, LogPartReader};
 pub use notes::Notes;

@@ -381,7 +381,11 @@ pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> Result<Option<String>, 
 
 /// Creates `dir` if necessary. Returns whether it was missing.
 fn make_dir(disk: &dyn Disk, dir: &Path, create: bool) -> Result<bool, StoreError> {
-    let exists = disk.exists(dir).map_err(|error| StoreError::io("access", dir, error))?;
+    let is_there = |path: &Path| disk.exists(path).map_err(|error| StoreError::io("access", path, error));
+    let (exists, marker) = (is_there(dir)?, dir.with_file_name(layout::SWAP_MARKER));
+    if !exists && is_there(&marker)? {
+        return Err(StoreError::InterruptedRestore { marker });
+    }
     if !exists && !create {
         return Err(StoreError::MissingDirectory { path: dir.into() });
     }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use zebu_config::{Config, dynamic_files};
 use zebu_proto::{Epoch, Zxid};
-use zebu_store::{Disk, EpochFile, RealDisk, VERSION_DIR, list_logs, list_snapshots};
+use zebu_store::{Disk, EpochFile, RealDisk, SWAP_MARKER, VERSION_DIR, list_logs, list_snapshots};
 use zebu_tree::Tree;
 
 use super::directory::{self, ASIDE_INFIX, EPOCH_STEP, NewDirectory, Restored};
@@ -250,6 +250,10 @@ impl StoppedServer {
             self.check_is_stopped()?;
             self.install(new, aside)
         })?;
+        let marker = self.data.with_file_name(SWAP_MARKER);
+        if marker.exists() {
+            fs::remove_file(&marker).map_err(PastError::io("remove", &marker))?;
+        }
         if let Some((logs, old)) = self.logs.as_deref().zip(aside.logs.as_deref()) {
             // A server with `datadir.autocreate=false` needs the folder.
             let create = || {
@@ -352,6 +356,10 @@ fn exchange(a: &Path, b: &Path, spare: &Path) -> Result<(), PastError> {
             return Ok(());
         }
     }
+    // Between these steps `b` is missing. The marker keeps a server from starting empty after a crash.
+    let marker = b.with_file_name(SWAP_MARKER);
+    let mark = || File::create(&marker).and_then(|_| RealDisk.sync_dir(directory::parent(b)));
+    mark().map_err(PastError::io("create", &marker))?;
     rename_all(&[(a, spare), (b, a), (spare, b)])
 }
 

@@ -528,6 +528,21 @@ fn misplaced_files_are_refused_when_the_directories_differ() {
 }
 
 #[test]
+fn directory_that_an_interrupted_restore_has_moved_is_not_created_empty() {
+    let folder = tempfile::tempdir().unwrap();
+    let options = StoreOptions {
+        data_dir: folder.path().into(),
+        log_dir: folder.path().into(),
+        ..Bench::options()
+    };
+    let open = || Store::open(std::sync::Arc::new(zebu_store::RealDisk), options.clone());
+    std::fs::write(folder.path().join(zebu_store::SWAP_MARKER), "").unwrap();
+    assert!(matches!(open(), Err(StoreError::InterruptedRestore { .. })));
+    std::fs::create_dir(folder.path().join(zebu_store::VERSION_DIR)).unwrap();
+    open().unwrap();
+}
+
+#[test]
 fn missing_directories_are_created_unless_disabled() {
     let bench = Bench::without_snapshot();
     let options = StoreOptions {

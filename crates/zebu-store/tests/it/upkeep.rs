@@ -1,4 +1,4 @@
-//! Tests epoch files, `myid`, purging, truncation and directory sizes.
+//! Tests epoch files, `myid`, purging and truncation.
 
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::sim_disk::Fault;
