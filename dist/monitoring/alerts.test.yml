@@ -292,6 +292,15 @@ tests:
         exp_samples:
           - { labels: '{alertname="ZebuFrequentElections", service="a"}', value: 1 }
           - { labels: '{alertname="ZebuBackupStopped", service="b-backup"}', value: 1 }
+  - name: another pod takes over the address of a server
+    interval: 1m
+    input_series:
+      - { series: 'zebu_serving{job="pods", kubernetes_pod_name="zk-0", instance="a"}', values: '1x3 stale' }
+      - { series: 'up{job="pods", kubernetes_pod_name="other", instance="a"}', values: '_x5 0x20' }
+      - { series: 'zebu_serving{job="pods", pod_name="zk-1", instance="b"}', values: '1x3 stale' }
+      - { series: 'up{job="pods", pod_name="other", instance="b"}', values: '_x5 0x20' }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: ZebuServerDown, exp_alerts: [] }
   - name: a new pod of an ensemble is down, and other programs are not
     interval: 1m
     input_series:

@@ -10,7 +10,8 @@ groups:
       - alert: ZebuServerDown
         # A target is zebu if it was before, or if a label puts it with servers that were: a new pod has a new address.
         expr: >-
-          up == 0 and on (cluster, namespace, job, service, kubernetes_namespace, kubernetes_name, pod, instance)
+          up == 0 and on
+          (cluster, namespace, job, service, kubernetes_namespace, kubernetes_name, pod, pod_name, kubernetes_pod_name, instance)
           last_over_time(zebu_serving[1d])
           or up == 0 and on
           (cluster, namespace, job, service, ensemble, kubernetes_namespace, kubernetes_name, app_kubernetes_io_instance, app_kubernetes_io_name)
