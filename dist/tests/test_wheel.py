@@ -12,6 +12,7 @@ from urllib.request import ProxyHandler, build_opener
 import pytest
 import zebu
 from kazoo.client import KazooClient
+from kazoo.security import make_digest_acl
 
 pytest_plugins = ["pytester"]
 
@@ -53,6 +54,13 @@ def test_marker_sets_size_and_settings(zebu_ensemble):
     assert len(zebu_ensemble.servers) == 1
     with connect(zebu_ensemble) as client:
         assert "maxClientCnxns=7" in client.command(b"conf")
+
+
+@pytest.mark.zebu(size=1, settings={"skipACL": True})
+def test_true_means_yes_where_the_key_needs_that_word(zebu_ensemble):
+    with connect(zebu_ensemble) as client:
+        client.create("/a", b"open", acl=[make_digest_acl("other", "password", all=True)])
+        assert client.get("/a")[0] == b"open"
 
 
 @pytest.mark.zebu(size=1, settings={"maxClientCnxns": 7, "minSessionTimeout": 1100})

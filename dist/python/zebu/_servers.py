@@ -161,7 +161,7 @@ class Server:
 
     def _configure(self, settings: Mapping[str, object]) -> None:
         with (self.directory / "zoo.cfg").open("a", encoding="utf-8") as file:
-            file.writelines(f"{_escape(key)}={_escape(value)}\n" for key, value in settings.items())
+            file.writelines(f"{_escape(key)}={_escape(_spell(key, value))}\n" for key, value in settings.items())
 
     def _end(self, how: signal.Signals) -> None:
         if self._guard is not None:
@@ -256,6 +256,13 @@ def _attempts(servers: Sequence[Server], timeout: float, failure: str) -> Iterat
 
 def _is_foreign(variable: str) -> bool:
     return variable.endswith(_FOREIGN) or variable.startswith(_OF_IMAGES)
+
+
+def _spell(key: str, value: object) -> object:
+    """Turn a bool into yes or no for the keys that understand neither true nor false."""
+    if isinstance(value, bool) and key.rpartition(".")[2] in {"skipACL", "forceSync", "leaderServes"}:
+        return "yes" if value else "no"
+    return value
 
 
 def _escape(value: object) -> str:
