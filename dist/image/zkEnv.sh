@@ -2,6 +2,11 @@
 #
 # Lets the scripts find the zoo.cfg that the entry point wrote in a read-only container, also under `docker exec`.
 
+# A file of variables from Windows leaves a carriage return after each value, and `docker exec` skips the entry point.
+for zoo_name in "${!ZOO@}" JVMFLAGS CLIENT_JVMFLAGS KAFKA_OPTS; do
+  [[ "${!zoo_name:-}" != *$'\r' ]] || printf -v "$zoo_name" %s "${!zoo_name%$'\r'}"
+done
+
 # shellcheck source=/dev/null
 . "$ZEBUBINDIR/zkEnv.sh"
 if [ ! -e "$ZOOCFG" ] && [ -f "/dev/shm$ZOOCFG" ]; then

@@ -14,7 +14,7 @@ use clap::Args;
 use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use zebu_proto::text;
-use zebu_server::config::image::{Dialect, Plan, Reads, Volumes};
+use zebu_server::config::image::{Dialect, Plan, Reads, Volumes, without_windows_marks};
 
 use crate::common::exit_codes::{INVALID_ARGUMENTS, fail};
 
@@ -71,6 +71,13 @@ impl Enter {
             _ => self.command.iter().any(|word| names_a_caller(word)),
         };
         let mut command = Command::new(program);
+        let given = environment();
+        let variables = without_windows_marks(&given);
+        command.envs(
+            variables
+                .iter()
+                .filter(|(name, value)| given.get(*name) != Some(*value)),
+        );
         // Tools such as `zebu restore` must find the volume as it is.
         if is_tool {
             command.args(arguments);
@@ -81,12 +88,13 @@ impl Enter {
             None if name == Some("zebu") => Reads::Nothing,
             None => Reads::Usual,
         };
-        let plan = Plan::new(&environment(), reads, &defines(arguments), &Volumes::of_process())?;
+        let plan = Plan::new(&variables, reads, &defines(arguments), &Volumes::of_process())?;
         for warning in &plan.warnings {
             let _ = writeln!(io::stderr(), "warning: {warning}");
         }
-        if program == "zkServer.sh" && geteuid().is_root() {
-            leave_root(&plan)?;
+        let is_roots = fs::metadata(plan.data_dir.join("version-2")).is_ok_and(|it| it.uid() == 0);
+        if geteuid().is_root() && leaves_root(program, arguments, is_roots) {
+            leave_root(&plan, &variables)?;
         }
         if name == Some("zkServer.sh") || name == Some("zebu") && verb == Some("serve") {
             plan.check_folders()?;
@@ -157,8 +165,18 @@ fn config_argument(program: Option<&str>, arguments: &[OsString]) -> Option<Path
     }
 }
 
+/// Returns whether a command runs as the server's user. The official image stays root unless the command is literally
+/// `zkServer.sh`, so other commands keep root if it owns the data (`is_roots`).
+fn leaves_root(program: &OsStr, arguments: &[OsString], is_roots: bool) -> bool {
+    let is_start = match Path::new(program).file_name().and_then(OsStr::to_str) {
+        Some("zkServer.sh") => arguments.iter().any(|it| it == "start" || it == "start-foreground"),
+        other => matches!(other, Some("zookeeper-server-start" | "zookeeper-server-start.sh")),
+    };
+    program == "zkServer.sh" || is_start && !is_roots
+}
+
 /// Continues as the user that the replaced image has, so that this image can open the volumes again.
-fn leave_root(plan: &Plan) -> Result<(), String> {
+fn leave_root(plan: &Plan, variables: &BTreeMap<String, String>) -> Result<(), String> {
     let folders = [&plan.data_dir, &plan.data_log_dir];
     let account = |user, group| Account {
         user,
@@ -172,9 +190,9 @@ fn leave_root(plan: &Plan) -> Result<(), String> {
                 return Ok(());
             };
             for name in ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_LOG_DIR"] {
-                let Some(folder) = env::var_os(name) else { continue };
-                let _ = fs::create_dir_all(&folder);
-                give_tree(Path::new(&folder), account.user);
+                let Some(folder) = variables.get(name) else { continue };
+                let _ = fs::create_dir_all(folder);
+                give_tree(Path::new(folder), account.user);
             }
             account
         }
@@ -236,5 +254,28 @@ impl Account {
         set_thread_groups(&groups)?;
         set_thread_res_gid(group, group, group)?;
         Ok(set_thread_res_uid(user, user, user)?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn script_that_starts_a_server_leaves_root_by_any_path() {
+        for (program, argument, is_roots, expected) in [
+            ("zkServer.sh", "start-foreground", true, true),
+            ("/opt/zebu/bin/zkServer.sh", "start-foreground", false, true),
+            ("bin/zkServer.sh", "start-foreground", true, false),
+            ("bin/zkServer.sh", "check-config", false, false),
+            ("zookeeper-server-start", "/conf/zoo.cfg", false, true),
+            ("bash", "start", false, false),
+        ] {
+            assert_eq!(
+                leaves_root(program.as_ref(), &[argument.into()], is_roots),
+                expected,
+                "{program} {argument}"
+            );
+        }
     }
 }

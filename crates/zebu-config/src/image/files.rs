@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{Access, access};
 
 use super::volumes::LOG_MARK;
-use super::{JAAS_FILE, JAAS_KEY, Plan, Refusal};
+use super::{JAAS_FILE, JAAS_KEY, Plan, Refusal, SECRETS_MARK};
 use crate::sources::replace::{beside, remove, replace};
 use crate::table::is_secret;
 
@@ -35,7 +35,7 @@ impl Plan {
         Ok(())
     }
 
-    /// Writes `zoo.cfg` and `myid` unless they exist, and the JAAS file. Returns where `zoo.cfg` is.
+    /// Writes `zoo.cfg` and `myid` unless they exist, the JAAS file, and changed secrets. Returns where `zoo.cfg` is.
     ///
     /// # Errors
     /// If a file cannot be written.
@@ -63,7 +63,13 @@ impl Plan {
             }
             let has_secret = lines.0.keys().any(|key| is_secret(key));
             let mode = if has_secret { 0o600 } else { 0o644 };
+            if has_secret {
+                at(&folder.join(SECRETS_MARK), |it| write_whole(it, "", 0o644))?;
+            }
             at(&config, |it| write_whole(it, &lines.text(), mode))?;
+        }
+        if let Some(text) = &self.renewed {
+            at(&config, |it| write_whole(it, text, 0o600))?;
         }
         if is_in_memory {
             // This folder does not outlive the container. A server that cannot write to it keeps a changed list of

@@ -7,13 +7,14 @@ use zebu_proto::properties::{self, Pair};
 
 use super::Refusal;
 use super::table::{self as rows, Effect, METRICS};
-use super::variables::{ANY_KEY, Variables, judge_unknown, key_of, protects, yes_or_no};
+use super::variables::{ANY_KEY, Variables, asks_for_something, judge_unknown, key_of, protects, yes_or_no};
 use crate::model::error::ConfigError;
 use crate::model::notice::Place;
 use crate::model::server::Config;
 use crate::sources::settings::Settings;
 use crate::table;
 use crate::table::draft::Draft;
+use crate::table::nearest::nearest;
 
 const EXTRA: &str = "ZOO_CFG_EXTRA";
 
@@ -81,11 +82,7 @@ impl Lines {
 
     /// Adds the line of a variable that no image has, but that spells a key.
     fn add_spelled(&mut self, variable: &str, key: &str, value: &str) -> Result<(), Refusal> {
-        if key == "requireClientAuthScheme" {
-            let why = "keeps no client out, in any release of ZooKeeper; remove it, or set \
-                       ZOOKEEPER_SESSION_REQUIRE_CLIENT_SASL_AUTH=true instead";
-            return Err(Refusal::new(variable, why));
-        }
+        refuse_false_protection(variable, key)?;
         self.add(variable, key, value)
     }
 
@@ -214,14 +211,9 @@ impl Lines {
         for (name, value) in variables.iter().filter(|(name, _)| name.starts_with(ANY_KEY)) {
             let spelled = variables.spelled(name);
             if name == EXTRA {
-                for Pair { key, value, .. } in words(&spelled, value)? {
-                    let bare = key.trim_start_matches(['"', '\'']);
-                    if bare != key && (protects(bare) || is_of_list(bare) || is_folder(bare)) {
-                        return Err(Refusal::new(&spelled, "write the settings without quotes"));
-                    }
-                    self.replace(Some(&spelled), &key, &value);
-                }
+                self.add_extra(&spelled, value)?;
             } else if let Some(key) = key_of(name) {
+                refuse_false_protection(&spelled, &key)?;
                 self.replace(Some(&spelled), &key, value);
             } else {
                 warnings.push(judge_unknown(name, value)?);
@@ -230,11 +222,31 @@ impl Lines {
         Ok(())
     }
 
-    /// Refuses a port for TLS without a key, which a server would leave closed. `options` are the `-D` options.
-    pub(super) fn check_key_store(&self, options: &BTreeMap<String, String>) -> Result<(), Refusal> {
+    fn add_extra(&mut self, variable: &str, text: &str) -> Result<(), Refusal> {
+        let mut previous = String::new();
+        for Pair { key, value, .. } in words(variable, text)? {
+            refuse_false_protection(variable, &key)?;
+            let names = [key.clone(), format!("{}{key}", table::PREFIX)];
+            if table::by_key(&key).is_none() && names.iter().all(|name| table::by_property(name).is_none()) {
+                judge_unknown_key(&key, &value, &previous).map_err(|why| Refusal::new(variable, why))?;
+            }
+            self.replace(Some(variable), &key, &value);
+            previous = key;
+        }
+        Ok(())
+    }
+
+    /// Refuses a port for TLS without a key, which a server would leave closed. `options` are the `-D` options, and
+    /// `folder` is that of `zoo.cfg`.
+    pub(super) fn check_key_store(&self, options: &BTreeMap<String, String>, folder: &Path) -> Result<(), Refusal> {
         let key = "ssl.keyStore.location";
         let asker = self.0.get("secureClientPort").and_then(|line| line.variable.as_deref());
-        match asker.filter(|name| *name != EXTRA && self.value(key).is_none() && !options.contains_key(key)) {
+        let has_store = self.0.keys().any(|it| it.ends_with(key)) || options.contains_key(key);
+        // These scripts may name the store, and only the server reads them.
+        let has_script = ["java.env", "zookeeper-env.sh"]
+            .iter()
+            .any(|it| folder.join(it).exists());
+        match asker.filter(|_| !has_store && !has_script) {
             Some(name) => Err(Refusal::new(
                 name,
                 "needs a key store, such as ZOOKEEPER_SSL_KEYSTORE_LOCATION",
@@ -322,15 +334,73 @@ impl Lines {
         Ok(())
     }
 
-    /// Returns the text of `zoo.cfg`. No value can begin another line.
+    /// Returns the text of `zoo.cfg`.
     pub(super) fn text(&self) -> String {
-        let escape = |text: &str| text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
-        let line = |(key, line): (&String, &Line)| {
-            let key = escape(key).replace('=', "\\=").replace(':', "\\:").replace(' ', "\\ ");
-            format!("{key}={}\n", escape(&line.value))
-        };
-        self.0.iter().map(line).collect()
+        self.0.iter().map(|(key, line)| text_of(key, &line.value)).collect()
     }
+
+    /// Puts the current secrets into the pairs of a generated file. Returns the new text, if one has changed. The other
+    /// lines stay, because the server keeps the members there.
+    pub(super) fn renew_secrets(&self, text: &str, file: &mut BTreeMap<String, String>) -> Option<String> {
+        let mut lines: Vec<_> = text.lines().map(|line| format!("{line}\n")).collect();
+        let mut has_changed = false;
+        for pair in properties::parse(text).ok()? {
+            if let Some(value) = self
+                .value(&pair.key)
+                .filter(|it| table::is_secret(&pair.key) && *it != pair.value)
+            {
+                let old = lines.get_mut(pair.line as usize - 1..pair.last_line as usize)?;
+                old.fill(String::new());
+                *old.first_mut()? = text_of(&pair.key, value);
+                file.insert(pair.key, value.to_owned());
+                has_changed = true;
+            }
+        }
+        has_changed.then(|| lines.concat())
+    }
+}
+
+/// Returns a line of `zoo.cfg`. No value can begin another line.
+fn text_of(key: &str, value: &str) -> String {
+    let escape = |text: &str| text.replace('\\', "\\\\").replace('\n', "\\n").replace('\r', "\\r");
+    let key = escape(key).replace('=', "\\=").replace(':', "\\:").replace(' ', "\\ ");
+    format!("{key}={}\n", escape(value))
+}
+
+fn refuse_false_protection(variable: &str, key: &str) -> Result<(), Refusal> {
+    if key.trim_start_matches(table::PREFIX) == "requireClientAuthScheme" {
+        let why = "requireClientAuthScheme keeps no client out, in any release of ZooKeeper; remove it, or set \
+                   ZOOKEEPER_SESSION_REQUIRE_CLIENT_SASL_AUTH=true instead";
+        return Err(Refusal::new(variable, why));
+    }
+    Ok(())
+}
+
+/// Refuses an unknown key of `ZOO_CFG_EXTRA` that may concern members, data or protection. The server warns of any other.
+fn judge_unknown_key(key: &str, value: &str, previous: &str) -> Result<(), String> {
+    // The word may be the rest of the secret, so it is not shown.
+    if table::is_secret(previous) {
+        let own = format!("{ANY_KEY}{}", previous.replace('.', "_"));
+        return Err(format!(
+            "the word after {previous} is no setting; for a value with spaces, use {own}"
+        ));
+    }
+    let is_vital = |key: &str| protects(key) || is_of_list(key) || is_folder(key);
+    let bare = key.trim_start_matches(['"', '\'']);
+    if bare != key && is_vital(bare) {
+        return Err("write the settings without quotes".to_owned());
+    }
+    let lower = key.to_ascii_lowercase();
+    let similar = nearest(key, table::keys().filter(|it| it.is_suggested()).map(|it| it.name));
+    let meant = similar.filter(|it| strsim::osa_distance(&lower, &it.to_ascii_lowercase()) <= 2);
+    if (is_vital(&lower) || meant.is_some_and(is_vital)) && asks_for_something(&lower, value) || value.contains(":2888")
+    {
+        let advice = similar.map(|it| format!(" (did you mean {it}?)")).unwrap_or_default();
+        return Err(format!(
+            "{key:?} is unknown{advice}, and may concern members, data or protection; correct or remove it"
+        ));
+    }
+    Ok(())
 }
 
 fn is_of_list(key: &str) -> bool {

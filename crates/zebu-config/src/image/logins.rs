@@ -11,8 +11,10 @@ pub(super) const MARK: &str = "// Made from the container's variables at each st
 /// Returns the text of the JAAS file and a variable that asks for it, or `None` if there are no logins.
 pub(super) fn jaas(variables: &Variables) -> Result<Option<(&'static str, String)>, Refusal> {
     let [clients, quorum] = [variables.switch(AUTH)?, variables.switch(QUORUM_AUTH)?].map(|on| on == Some(true));
-    if !clients && variables.switch("ALLOW_ANONYMOUS_LOGIN")? == Some(false) {
-        return Err(variables.refuse("ALLOW_ANONYMOUS_LOGIN", format!("is no, which needs {AUTH}=yes")));
+    for name in ["ALLOW_ANONYMOUS_LOGIN", "ALLOW_EMPTY_PASSWORD"] {
+        if !clients && variables.switch(name)? == Some(false) {
+            return Err(variables.refuse(name, format!("is no, which needs {AUTH}=yes")));
+        }
     }
     let mut text = MARK.to_owned();
     if clients {

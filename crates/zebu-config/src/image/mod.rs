@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 
 use self::lines::Lines;
 use self::variables::Variables;
+pub use self::variables::without_windows_marks;
 pub use self::volumes::Volumes;
 use crate::model::one_line::OneLine;
 use crate::sources::system::SystemProperties;
@@ -27,6 +28,8 @@ use crate::sources::text::TextFile;
 const JAAS_KEY: &str = "java.security.auth.login.config";
 /// Bitnami's name, which users of that image write into `JVMFLAGS`.
 const JAAS_FILE: &str = "zoo_jaas.conf";
+/// An empty file beside a generated `zoo.cfg` with secrets. A comment would not last: the server may rewrite `zoo.cfg`.
+const SECRETS_MARK: &str = "secrets-are-from-variables";
 /// A copy of the small image's own `/conf/zoo.cfg`, which tells that file from one of the user.
 const SHIPPED: &str = "/opt/zebu/zoo_default.cfg";
 
@@ -84,6 +87,8 @@ pub struct Plan {
     pub jvm_flags: Option<String>,
     /// The lines for `zoo.cfg`; `None` if an existing file is used.
     lines: Option<Lines>,
+    /// The new text of the `zoo.cfg` of an earlier start, if a secret has changed.
+    renewed: Option<String>,
     jaas: Option<String>,
     /// The id for a data folder without `myid`.
     new_id: Option<i64>,
@@ -112,11 +117,16 @@ impl Plan {
         let has_wishes = spoken.is_some() || !lines.0.is_empty() || variables.id()?.is_some();
         let is_shipped = fs::read(volumes.path(SHIPPED)).is_ok_and(|it| fs::read(&config).is_ok_and(|own| own == it));
         let is_replaced = is_shipped && (has_wishes || volumes.folders(None, &lines)?.dialect != Dialect::Official);
-        let file = match reads {
+        let mut file = match reads {
             Reads::Nothing => Some(("no file".to_owned(), BTreeMap::new())),
             Reads::File(path) if !is_same_file(path, &config) => Some(read(path)?),
             Reads::Usual | Reads::File(_) => (config.exists() && !is_replaced).then(|| read(&config)).transpose()?,
         };
+        let is_generated = |name: &str| Path::new(name) == config && config.with_file_name(SECRETS_MARK).exists();
+        let renewed = file
+            .as_mut()
+            .filter(|(name, _)| is_generated(name))
+            .and_then(|(_, pairs)| lines.renew_secrets(&zebu_proto::text::decode(&fs::read(&config).ok()?), pairs));
         let mut plan = Self {
             dialect: spoken.unwrap_or(Dialect::Official),
             data_dir: volumes.path(lines.value("dataDir").unwrap_or(Dialect::Official.data_dir())),
@@ -125,6 +135,7 @@ impl Plan {
             warnings,
             jvm_flags: variables.get("JVMFLAGS").map(str::to_owned),
             lines: None,
+            renewed,
             jaas: None,
             new_id: None,
             needs_log_mark: false,
@@ -153,7 +164,7 @@ impl Plan {
         }
         if file.is_none() {
             add_defaults(&mut lines, plan.dialect, &variables, &options);
-            lines.check_key_store(&options)?;
+            lines.check_key_store(&options, &volumes.path(folder))?;
             lines.check()?;
             plan.lines = Some(lines);
         }

@@ -70,6 +70,8 @@ const COMMON: &[Row] = &[
     ("ZOO_4LW_COMMANDS_WHITELIST", Key("4lw.commands.whitelist")),
     ("ZOO_CONF_DIR", Special("the folder of `zoo.cfg`")),
     ("JVMFLAGS", Special("its `-D` options are settings")),
+    // Bitnami's name, but its images of other programs have it too, and may share a file of variables.
+    ("ALLOW_EMPTY_PASSWORD", Special("`no` needs `ZOO_ENABLE_AUTH`")),
     ("ZOO_ID", Id),
     ("ZOOKEEPER_ID", Id),
     ("ZOOKEEPER_MY_ID", Id),
@@ -108,6 +110,7 @@ const BITNAMI: &[Row] = &[
     ("ZOO_RECONFIG_ENABLED", Switch("reconfigEnabled")),
     ("ZOO_LISTEN_ALLIPS_ENABLED", Switch("quorumListenOnAllIPs")),
     ("ZOO_ENABLE_ADMIN_SERVER", Switch("admin.enableServer")),
+    ("ZOO_ADMIN_SERVER_ADDRESS", Key("admin.serverAddress")),
     ("ZOO_ADMIN_SERVER_PORT_NUMBER", Key("admin.serverPort")),
     ("ZOO_FIPS_MODE", Switch("fips-mode")),
     (METRICS, Enable(

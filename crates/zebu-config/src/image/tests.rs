@@ -46,6 +46,7 @@ impl Container {
         let all = format!("ZOO_DATA_DIR=/data|ZOO_DATA_LOG_DIR=/datalog|{variables}");
         let pairs = all.split('|').filter_map(|it| it.split_once('='));
         let environment = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+        let environment = without_windows_marks(&environment);
         let volumes = Volumes::new(self.root.path().to_owned(), &self.mountinfo);
         Plan::new(&environment, Reads::Usual, &[], &volumes).map_err(|refusal| refusal.to_string())
     }
@@ -91,7 +92,7 @@ fn variables_of_each_image_become_settings() {
         ("ZOO_SERVERS=server.1=a:1:2", "clientPort=2181"),
         ("ZOO_PORT=2182|ZOO_SERVERS=server.1=a:1:2;2181", "!clientPort"),
         (
-            "ZOO_SERVERS=server.1=a:1:2|ZOO_CFG_EXTRA=secureClientPort=1",
+            "ZOO_SERVERS=server.1=a:1:2|ZOO_CFG_EXTRA=secureClientPort=1 ssl.keyStore.location=/k",
             "!clientPort",
         ),
         (
@@ -143,6 +144,15 @@ fn variables_of_each_image_become_settings() {
             "ZOOKEEPER_VERSION=3.9|ZOOKEEPER_CONNECT=zk:2181|ZOO_LOG_LEVEL=FATAL",
             "!version|log.level=error",
         ),
+        (
+            "ZOOKEEPER_ALLOW_ANONYMOUS_LOGIN=yes|ZOO_ALLOW_EMPTY_PASSWORD=1|ALLOW_EMPTY_PASSWORD=yes|ZOOKEEPER_ENABLE_AUTH=0",
+            "!auth",
+        ),
+        (&format!("{LOGINS}|ALLOW_EMPTY_PASSWORD=no"), "sasl.protectRoot=true"),
+        (
+            "ZOO_CFG_EXTRA=colour=red sslquorum=false ssl.keyStore.password=a zookeeper.skipACL=no",
+            "colour=red|ssl.keyStore.password=a",
+        ),
         ("JVMFLAGS=-Dzookeeper.admin.enableServer=false", "!admin.enableServer"),
     ] {
         Container::new(&[]).check(variables, expected);
@@ -184,6 +194,19 @@ fn variable_that_cannot_be_followed_is_refused_by_name() {
         "ZOO_HOSTS=a:2888:3888",
         "ZOO_SERVER_ID=2|ZOO_ID=1",
         "ZOO_CFG_EXTRA=\"sslQuorum=true\"",
+        "ZOO_CFG_EXTRA=sessionRequireClientSaslAuth=true",
+        "ZOO_CFG_EXTRA=tickTime=1 sslquorum=true",
+        "ZOO_CFG_EXTRA=datadir=/a",
+        "ZOO_CFG_EXTRA=sever.2=b:2888:3888",
+        "ZOO_CFG_EXTRA=requireClientAuthScheme=sasl",
+        "ZOO_CFG_EXTRA=secureClientPort=2281",
+        "ZOO_CFG_EXTRA=ssl.keyStore.password=top hunter2",
+        "ZOO_CFG_EXTRA=ssl.keyStore.password=top hunter2=ssl",
+        "ZOO_CFG_requireClientAuthScheme=sasl",
+        "ALLOW_EMPTY_PASSWORD=no",
+        "ZOO_ALLOW_EMPTY_PASSWORD=no",
+        "ZOOKEEPER_ALLOW_ANONYMOUS_LOGIN=no",
+        "ZOO_DISABLE_AUTH=false",
         "ZOO_CFG_sslQuorun=true",
         "ZOO_TICK_TIME=1\nskipACL=yes",
         "ZOO_PORT_NUMBER=1|ZOOKEEPER_CLIENT_PORT=2",
@@ -225,6 +248,70 @@ fn password_from_a_file_stays_one_value_and_private() {
     for path in [config, jaas] {
         assert_eq!(fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
     }
+}
+
+#[test]
+fn file_of_variables_from_windows_means_the_same() {
+    let written = |variables: &str| {
+        let container = Container::new(&["/bitnami"]);
+        container.check(variables, "dataDir=/bitnami/zookeeper/data");
+        fs::read_to_string(container.path("/conf/zoo_jaas.conf")).unwrap()
+    };
+    let variables =
+        format!("{LOGINS}|ZOO_CLIENT_USER=app|ZOO_CLIENT_PASSWORD=b|ZOO_CONF_DIR=/conf|ZOO_DATA_DIR=/data|");
+    assert_eq!(
+        written(&format!("\u{feff}{}", variables.replace('|', "\r|"))),
+        written(&variables)
+    );
+}
+
+#[test]
+fn changed_secret_is_followed_in_a_generated_file_only() {
+    let container = Container::new(&[]).with("/secret", "old");
+    let tls = "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_TLS_CLIENT_KEYSTORE_FILE=/k|ZOO_TLS_CLIENT_KEYSTORE_PASSWORD";
+    let variables = format!("{tls}_FILE={}", container.path("/secret").display());
+    container.check(&variables, "ssl.keyStore.password=old");
+    let config = container.path("/conf/zoo.cfg");
+    let reconfigured = fs::read_to_string(&config).unwrap() + "dynamicConfigFile=/conf/d\n";
+    let container = container.with("/conf/zoo.cfg", &reconfigured).with("/secret", "new");
+    container.check(&variables, "ssl.keyStore.password=new");
+    assert_eq!(
+        fs::read_to_string(&config).unwrap(),
+        reconfigured.replace("=old", "=new")
+    );
+    assert_eq!(fs::metadata(&config).unwrap().permissions().mode() & 0o777, 0o600);
+    container.check(&format!("{tls}=third"), "ssl.keyStore.password=third");
+    let own = Container::new(&[]).with("/conf/zoo.cfg", &reconfigured);
+    own.refuses(&format!("{tls}=hunter2"), "ZOO_TLS_CLIENT_KEYSTORE_PASSWORD");
+}
+
+#[test]
+fn variable_must_not_lead_data_away_from_a_new_volume() {
+    let confluent = &["/var/lib/zookeeper/data", "/var/lib/zookeeper/log"][..];
+    for (variables, mounts) in [
+        (
+            "ZOO_DATA_DIR=/opt/bitnami/zookeeper/data|ALLOW_ANONYMOUS_LOGIN=yes",
+            &["/bitnami"][..],
+        ),
+        ("ZOO_DATA_DIR=/opt/bitnami/zookeeper/data", &["/bitnami"]),
+        ("ZOO_DATA_LOG_DIR=/log|ZOO_SERVER_ID=1", &["/bitnami"]),
+        (
+            "ZOOKEEPER_DATA_DIR=/var/lib/zookeeper|ZOOKEEPER_CLIENT_PORT=1",
+            confluent,
+        ),
+        ("ZOOKEEPER_DATA_DIR=/data|ALLOW_ANONYMOUS_LOGIN=yes", confluent),
+        ("ZOOKEEPER_DATA_LOG_DIR=/log|ZOOKEEPER_CLIENT_PORT=1", confluent),
+        ("ZOOKEEPER_DATA_LOG_DIR=/var/lib/zookeeper/log", &confluent[..1]),
+        ("ZOOKEEPER_DATA_DIR=/other|ZOO_MY_ID=1", &["/data"]),
+    ] {
+        Container::new(mounts).refuses(variables, variables.split('=').next().unwrap());
+    }
+    Container::new(&["/bitnami", "/my\\040data"]).check("ZOO_SERVER_ID=1|ZOO_DATA_DIR=/my data", "dataDir=/my data");
+    Container::new(&["/data"]).check("ZOO_MY_ID=1|ZOO_DATA_DIR=/other", "dataDir=/other");
+    Container::new(&["/bitnami"]).check(
+        "ZOO_DATA_DIR=/bitnami/zookeeper/data",
+        "dataLogDir=/bitnami/zookeeper/data",
+    );
 }
 
 #[test]

@@ -135,6 +135,17 @@ impl Variables {
     }
 }
 
+/// Returns the environment without what a file of variables from Windows leaves in it: a byte-order mark before the
+/// first name, and a carriage return after each value.
+#[must_use]
+pub fn without_windows_marks(environment: &BTreeMap<String, String>) -> BTreeMap<String, String> {
+    let clean = |(name, value): (&String, &String)| {
+        let (name, value) = (name.trim_start_matches('\u{feff}'), value.trim_end_matches('\r'));
+        (name.to_owned(), value.to_owned())
+    };
+    environment.iter().map(clean).collect()
+}
+
 pub(super) fn yes_or_no(value: &str) -> Option<bool> {
     match value.trim().to_ascii_lowercase().as_str() {
         "yes" | "true" | "1" => Some(true),
@@ -196,6 +207,18 @@ pub(super) fn protects(name: &str) -> bool {
     name == "skipacl" || PROTECTION.iter().any(|word| name.contains(word))
 }
 
+/// Returns whether ignoring an unknown name, which is in lower case, would leave a wish unfulfilled.
+pub(super) fn asks_for_something(name: &str, value: &str) -> bool {
+    // Elsewhere, 0 and 1 may be ids.
+    let is_switch = value.trim().len() > 1 || name.contains("enable") || name.starts_with("allow");
+    match yes_or_no(value).filter(|_| is_switch) {
+        // To allow something gives protection up, and to forbid it asks for protection.
+        Some(is_on) if name.starts_with("allow_") => !is_on,
+        Some(is_on) => is_on || name.contains("anonym") || name.contains("disable"),
+        None => true,
+    }
+}
+
 /// Refuses an unknown variable that may concern members, data or protection. Returns a warning for any other.
 pub(super) fn judge_unknown(name: &str, value: &str) -> Result<String, Refusal> {
     let rest = without_prefix(name).unwrap_or(name).to_ascii_lowercase();
@@ -205,12 +228,9 @@ pub(super) fn judge_unknown(name: &str, value: &str) -> Result<String, Refusal> 
     let is_typo = |other: &&str| strsim::osa_distance(&name.to_ascii_uppercase(), other) <= 2;
     let meant = similar.filter(is_typo).and_then(without_prefix).unwrap_or_default();
     let is_vital = |name: &str| protects(name) || name.split(['_', '.']).any(|word| VITAL_WORDS.contains(&word));
-    let is_off = ["no", "false"].contains(&&*value.trim().to_ascii_lowercase());
-    // Turning anonymous access off asks for protection; turning any other unknown thing off asks for nothing.
-    let asks = !is_off || rest.contains("anonym");
     let by_name = !rest.contains("heap") && (is_vital(&rest) || is_vital(&meant.to_ascii_lowercase()));
     let by_value = value.contains(":2888") || value.contains("-D") && protects(value);
-    if asks && by_name || by_value {
+    if asks_for_something(&rest, value) && by_name || by_value {
         let why = format!("is unknown{advice}, and may concern members, data or protection; correct or remove it");
         return Err(Refusal::new(name, why));
     }

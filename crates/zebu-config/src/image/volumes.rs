@@ -64,7 +64,7 @@ impl Volumes {
             let is_anonymous = name.is_some_and(|it| it.len() == 64 && it.bytes().all(|c| c.is_ascii_hexdigit()));
             let is_declared = ["/data", "/datalog"].contains(&point);
             let is_system = ["/", "/var", "/var/lib"].contains(&point);
-            (!(is_system || is_anonymous && is_declared)).then(|| point.into())
+            (!(is_system || is_anonymous && is_declared)).then(|| point.replace("\\040", " ").into())
         });
         let attached = attached.collect();
         Self { root, attached }
@@ -118,24 +118,38 @@ impl Volumes {
 
     pub(super) fn folders(&self, spoken: Option<Dialect>, lines: &Lines) -> Result<Folders, Refusal> {
         let home = match lines.value("dataDir") {
+            Some(data) if Path::new(data) == Path::new(Dialect::Bitnami.data_dir()) => Dialect::Bitnami,
             Some(_) => spoken.unwrap_or(Dialect::Official),
             None => self.home(spoken)?,
         };
         let dialect = spoken.filter(|_| home == Dialect::Official).unwrap_or(home);
         let data = lines.value("dataDir").unwrap_or(home.data_dir());
         let log = lines.value("dataLogDir").unwrap_or_else(|| self.log_dir(home, data));
-        for (key, chosen, usual, prefix) in [
-            ("dataDir", data, home.data_dir(), "snapshot."),
-            ("dataLogDir", log, home.log_dir(), "log."),
+        for (key, chosen, usual_of, prefix) in [
+            ("dataDir", data, Dialect::data_dir as fn(_) -> _, "snapshot."),
+            ("dataLogDir", log, Dialect::log_dir, "log."),
         ] {
             // The other images ignore most names for a folder, so their data can be elsewhere than the variable says.
-            let variable = lines.0.get(key).and_then(|line| line.variable.as_deref());
-            let is_official = |name: &&str| ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_CFG_EXTRA"].contains(name);
-            if let Some(variable) = variable.filter(|name| dialect != Dialect::Official || !is_official(name))
-                && self.has(usual, prefix)
-                && !self.has(chosen, prefix)
-            {
+            let Some(variable) = lines.0.get(key).and_then(|line| line.variable.as_deref()) else {
+                continue;
+            };
+            let is_official = ["ZOO_DATA_DIR", "ZOO_DATA_LOG_DIR", "ZOO_CFG_EXTRA"].contains(&variable);
+            let may_ignore =
+                |it: &Dialect| !is_official || *it != Dialect::Official && spoken != Some(Dialect::Official);
+            let others = Dialect::ALL.into_iter().filter(may_ignore).map(usual_of);
+            let own = (dialect != Dialect::Official || !is_official).then(|| usual_of(home));
+            let mut usual = own.into_iter().chain(others.clone());
+            if let Some(usual) = usual.find(|it| self.has(it, prefix) && !self.has(chosen, prefix)) {
                 let why = format!("names {chosen}, but the files are in {usual}; remove the variable, or move them");
+                return Err(Refusal::new(variable, why));
+            }
+            // Snapshots that outlast their log would lose writes too.
+            let mut kept = others.chain(own.map(|_| data));
+            if let Some(usual) = kept.find(|it| self.is_attached(it) && !self.is_attached(chosen)) {
+                let why = format!(
+                    "names {chosen}, which is lost with the container, although {usual} is on a volume; remove the \
+                     variable, or mount a volume at {chosen}"
+                );
                 return Err(Refusal::new(variable, why));
             }
         }
