@@ -19,7 +19,7 @@ const LAYERS: [(&str, &str); 4] = [
     // `Cli` is the parser in `main.rs`, from which the man pages and completions are made.
     (CLI, "commands Cli common allocator"),
     (XTASK, "runner steps suites tasks harness"),
-    ("crates/zebu-config", "load sources table model"),
+    ("crates/zebu-config", "image load sources table model"),
 ];
 const SERVER: &str = "crates/zebu-server";
 const CLI: &str = "crates/zebu-cli";
