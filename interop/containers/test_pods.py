@@ -128,12 +128,17 @@ def test_adopted_release_loses_a_member_that_could_not_leave(release):
             release.apply_rendered(auth=logins)
             release.settle(3)
         release.kubectl("delete", "rolebinding", NAME)
-        with writer.during("apply from 3 to 2, while the pods may not ask"):
-            release.kubectl("scale", f"statefulset/{NAME}", "--replicas=2")
-            until("the pod has gone", lambda: len(release.pods()) == 2)
-            assert "FailedPreStopHook" in release.kubectl("get", "events")
+        with writer.during("from 3 to 1, while the pods may not ask"):
+            release.kubectl("scale", f"statefulset/{NAME}", "--replicas=1")
+            release.settle(1)
+        release.apply_rendered(auth=logins)
+        release.settle(3)
+        with writer.during("apply from 3 to 2, while the pod cannot log in"):
+            uid = next(pod["metadata"]["uid"] for pod in release.pods() if pod["metadata"]["name"] == f"{NAME}-2")
+            (SCRATCH / "kubelet/pods" / uid / "volumes/kubernetes.io~empty-dir/zebu-conf/superuser").unlink()
             release.apply_rendered(auth=logins, replicaCount=2)
             release.settle(2)
+            assert "FailedPreStopHook" in release.kubectl("get", "events")
     release.kubectl("wait", "--for=condition=complete", "jobs", "--all", "--timeout=5m")
 
 

@@ -68,6 +68,11 @@
     {{- end }}
     {{- if not (include "zebu.reconfigures" .) }}
     - --fixed
+    {{- else }}
+    - --account=/etc/zebu/account
+    {{- end }}
+    {{- if eq .Values.podManagementPolicy "Parallel" }}
+    - --together
     {{- end }}
   env:
     - {name: POD, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
@@ -76,6 +81,9 @@
     - {name: data, mountPath: /bitnami/zookeeper}
     - {name: zebu-chart, mountPath: /etc/zebu/chart}
     - {name: zebu-conf, mountPath: /conf}
+    {{- if include "zebu.podsAttend" . }}
+    - {name: zebu-account, mountPath: /etc/zebu/account}
+    {{- end }}
     {{- include "zebu.mounts" . | nindent 4 }}
 {{- end }}
 

@@ -18,6 +18,15 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// Returns `spec.replicas`, or 0 if the StatefulSet is deleted. `account` has the files `token`, `ca.crt` and `namespace`.
 pub(super) fn replicas(account: &Path, name: &str) -> Result<i64> {
+    count(account, name, "spec")
+}
+
+/// Returns the number of pods that exist, including those that are stopping.
+pub(super) fn pods(account: &Path, name: &str) -> Result<i64> {
+    count(account, name, "status")
+}
+
+fn count(account: &Path, name: &str, part: &str) -> Result<i64> {
     let read = |file| at(&account.join(file), |path| fs::read_to_string(path));
     let variable = |name| env::var(name).map_err(|error| format!("{name}: {error}"));
     let server = HostPort {
@@ -29,7 +38,7 @@ pub(super) fn replicas(account: &Path, name: &str) -> Result<i64> {
     let request = agent(&read("ca.crt")?).get(&url);
     let login = format!("Bearer {}", read("token")?);
     match request.header("Authorization", login).call() {
-        Ok(mut response) => in_scale(&response.body_mut().read_to_vec()?),
+        Ok(mut response) => in_scale(&response.body_mut().read_to_vec()?, part),
         Err(ureq::Error::StatusCode(404)) => Ok(0),
         Err(error) => Err(format!("{url}: {error}; check the chart's Role, and the network policies").into()),
     }
@@ -47,11 +56,11 @@ fn agent(authorities: &str) -> Agent {
     config.timeout_global(Some(ANSWER_MAX)).build().into()
 }
 
-fn in_scale(body: &[u8]) -> Result<i64> {
+fn in_scale(body: &[u8], part: &str) -> Result<i64> {
     let scale: Value = serde_json::from_slice(body)?;
     match scale["kind"] == "Scale" {
         // Kubernetes leaves out a zero.
-        true => Ok(scale["spec"]["replicas"].as_i64().unwrap_or_default()),
+        true => Ok(scale[part]["replicas"].as_i64().unwrap_or_default()),
         false => Err("Kubernetes has not answered with the scale of the StatefulSet".into()),
     }
 }

@@ -6,6 +6,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
+use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
@@ -19,7 +20,7 @@ use zebu_proto::{Sid, properties};
 
 use super::files::at;
 use super::release::{Ids, Notes, Release, committed_list, ids_of, lines, listed};
-use super::{Result, end_at_sigterm};
+use super::{Result, cluster, end_at_sigterm};
 use crate::common::protection::ProtectionOptions;
 
 /// Where a server whose `zoo.cfg` is read-only keeps the committed list, and the proposed one.
@@ -27,7 +28,11 @@ const KEPT: &str = "zoo.cfg.dynamic.kept";
 const NEXT: &str = "zoo.cfg.dynamic.next";
 /// The list of the previous start.
 const ENTERED: &str = "zebu.entered";
+/// A key in that file: the list was the release's, and nothing showed that an ensemble existed.
+const FOUNDED: &str = "founded";
 const ANSWER_MS: u32 = 2000;
+/// The number of pods beyond the release that may be left from a larger one, and are asked.
+const BEYOND: i64 = 8;
 
 #[derive(Args)]
 pub(crate) struct Enter {
@@ -47,6 +52,12 @@ pub(crate) struct Enter {
     /// The members change by restarts, not by reconfig.
     #[arg(long)]
     fixed: bool,
+    /// The pods start together: found an ensemble only when a majority of them has an address.
+    #[arg(long)]
+    together: bool,
+    /// Folder with token, ca.crt and namespace of the service account.
+    #[arg(long, value_name = "FOLDER")]
+    account: Option<PathBuf>,
     #[command(flatten)]
     protection: ProtectionOptions,
 }
@@ -58,8 +69,11 @@ struct Known {
     serving: Option<Ids>,
     /// The list of the first pod, with or without a leader. Other pods may have a list that only lets them join.
     of_first: Option<Ids>,
+    /// The ids in the lists of the other servers, and those of the pods that a larger release has left.
+    of_others: Ids,
     kept: Option<Kept>,
     entered: Option<Ids>,
+    /// Whether a server has ever had a leader or a transaction on this volume.
     has_data: bool,
 }
 
@@ -75,11 +89,15 @@ enum Start {
     /// With the committed list on the volume.
     Kept,
     With(Ids),
+    /// With the list of the release, as a new ensemble.
+    Found,
     Wait(&'static str),
 }
 
-const NO_ANSWER: &str =
-    "neither the ensemble nor its first pod answers, and without them this server could begin a second history";
+const NO_ANSWER: &str = "neither the ensemble nor its first pod answers, and without them this server could begin a \
+    second history; bring pod 0 back, or delete it if it runs Java without a quorum";
+const NO_LEADER: &str = "the first pods must elect a leader, because a quorum without pod 0 could have outdated data";
+const TOO_FEW: &str = "most pods have no address yet; if they cannot be scheduled, lower replicaCount";
 const TOO_LARGE: &str =
     "without reconfig, replicaCount can change only by one at a time; set it back, and take single steps";
 
@@ -93,11 +111,33 @@ impl Enter {
             let own = release.id_of(&self.pod)?;
             let mut known = stored(&self.data)?;
             self.ask_others(&ask, &release, own, &mut known);
+            if let Some(account) = self
+                .account
+                .as_ref()
+                .filter(|_| own == release.first && !known.has_data)
+            {
+                // Kubernetes also knows of pods that do not answer. Without it, the answers must do.
+                let pods = cluster::pods(account, &release.name).unwrap_or_default();
+                if release.first_ids(pods).len() > release.ids.len() {
+                    known.of_others.extend(release.first_ids(pods));
+                }
+            }
             let start = match self.fixed {
                 true => known.start_fixed(&release, own),
                 false => known.start(&release, own),
             };
+            // A server keeps its list until its pod is deleted. Here, a lower replicaCount still arrives.
+            let start = match start {
+                Start::Found if self.together && !has_majority_of_addresses(&release) => Start::Wait(TOO_FEW),
+                start => start,
+            };
             let list = match (start, known.kept) {
+                (Start::Found, _) => {
+                    let list = release.list(&release.ids);
+                    notes.say(format!("founding an ensemble of {}", lines(&list).join(", ")));
+                    at(&self.data, |data| replace_stored(data, &list, true))?;
+                    list
+                }
                 (Start::Kept, Some(kept)) => {
                     notes.say(format!("the volume has the members {}", lines(&kept.list).join(", ")));
                     kept.replaced
@@ -108,7 +148,7 @@ impl Enter {
                     }
                     let list = release.list(&ids);
                     notes.say(format!("starting with the members {}", lines(&list).join(", ")));
-                    at(&self.data, |data| replace_stored(data, &list))?;
+                    at(&self.data, |data| replace_stored(data, &list, false))?;
                     list
                 }
                 (Start::Wait(reason), _) => {
@@ -123,8 +163,7 @@ impl Enter {
     }
 
     fn ask_others(&self, ask: &Ask, release: &Release, own: Sid, known: &mut Known) {
-        let others = release.ids.iter().copied().filter(|sid| *sid != own);
-        let answers = in_parallel(others, |sid| {
+        let answers = in_parallel(known.to_ask(release, own), |sid| {
             let server = Server::new(&release.host(sid), self.port);
             (sid, members_at(ask, server, sid))
         });
@@ -133,11 +172,18 @@ impl Enter {
             if sid == release.first {
                 known.of_first = Some(ids.clone());
             }
+            known.of_others.extend(&ids);
             if is_serving {
                 known.serving.get_or_insert(ids);
             }
         }
     }
+}
+
+fn has_majority_of_addresses(release: &Release) -> bool {
+    let others = release.ids.iter().copied().filter(|sid| *sid != release.first);
+    let found = in_parallel(others, |sid| (release.host(sid), 0).to_socket_addrs().is_ok());
+    found.into_iter().filter(|is_found| *is_found).count() >= release.ids.len() / 2
 }
 
 /// Returns the members that a server knows, and whether it serves clients.
@@ -166,6 +212,17 @@ fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<(Ids, bool)> {
 }
 
 impl Known {
+    /// Only a start that relies on the release looks beyond it, because DNS remembers that a name was missing.
+    fn to_ask(&self, release: &Release, own: Sid) -> Ids {
+        let mut others = release.ids.clone();
+        if own == release.first && !(self.has_data && (self.kept.is_some() || self.entered.is_some())) {
+            let last = release.ids.last().map_or(0, |sid| release.ordinal(*sid));
+            others.extend(release.first_ids(last.saturating_add(1 + BEYOND)));
+        }
+        others.remove(&own);
+        others
+    }
+
     /// A server that joins starts with the members and itself, so it cannot have a quorum without them.
     fn start(&self, release: &Release, own: Sid) -> Start {
         let beside = |ids: &Ids| Start::With(ids.iter().copied().chain([own]).collect());
@@ -185,38 +242,90 @@ impl Known {
                 false => Start::With(ids_of(&kept.list)),
             };
         }
-        if let Some(ids) = self.serving.as_ref().or(self.of_first.as_ref()) {
-            return beside(ids);
-        }
-        match &self.entered {
-            _ if self.kept.is_some() => Start::Wait(NO_ANSWER),
-            Some(ids) if own == release.first && self.has_data => beside(ids),
-            _ if self.may_trust(release, own) => beside(&release.ids),
-            _ => Start::Wait(NO_ANSWER),
+        match self.serving.as_ref() {
+            Some(ids) => beside(ids),
+            None if own == release.first && self.kept.is_some() => Start::Wait(NO_ANSWER),
+            None if own == release.first => self.start_first(release),
+            None => self.start_without_leader(release, own),
         }
     }
 
     /// Lists that differ by one member have no two majorities apart.
     fn start_fixed(&self, release: &Release, own: Sid) -> Start {
         let kept = self.kept.as_ref().map(|kept| ids_of(&kept.list));
-        let entered = self.entered.as_ref().filter(|_| self.has_data);
-        let told = self.serving.as_ref().or(self.of_first.as_ref());
-        let ids = match told.or(kept.as_ref()).or(entered) {
-            Some(ids) if ids.symmetric_difference(&release.ids).count() > 1 => ids,
-            Some(_) => &release.ids,
-            None if self.may_trust(release, own) => &release.ids,
-            None => return Start::Wait(NO_ANSWER),
+        let stored = kept
+            .as_ref()
+            .or_else(|| self.entered.as_ref().filter(|_| self.has_data));
+        let current = match (&self.serving, stored) {
+            (Some(ids), _) => ids,
+            (None, Some(ids)) if own == release.first => ids,
+            (None, None) if own == release.first => return self.start_first(release),
+            (None, stored) => match (&self.of_first, stored) {
+                // A server that is added must run before the others restart. They do not know it yet.
+                (Some(ids), _) if !ids.contains(&own) || stored == Some(ids) => ids,
+                // The volume may have been left by a shrink, so its list is no base for a step.
+                (None, Some(ids)) if *ids == release.ids && ids.contains(&own) => ids,
+                _ => return self.start_without_leader(release, own),
+            },
         };
+        let is_small = current.symmetric_difference(&release.ids).count() <= 1;
+        let ids = if is_small { &release.ids } else { current };
         match ids.contains(&own) {
             true => Start::With(ids.clone()),
             false => Start::Wait(TOO_LARGE),
         }
     }
 
-    /// The first pod founds the ensemble. A volume from another chart has always started with the list of its release.
-    fn may_trust(&self, release: &Release, own: Sid) -> bool {
-        own == release.first || (self.has_data && self.entered.is_none())
+    /// The first pod, without a committed list and without a leader. It founds an ensemble only if nothing shows one.
+    fn start_first(&self, release: &Release) -> Start {
+        let beside = |ids: &Ids| Start::With(ids.iter().copied().chain([release.first]).collect());
+        match &self.entered {
+            Some(ids) if self.has_data => beside(ids),
+            _ if !self.of_others.is_empty() => beside(&self.of_others),
+            Some(ids) => beside(ids),
+            // A volume from another chart has always started with the list of its release.
+            None if self.has_data => beside(&release.ids),
+            None => Start::Found,
+        }
     }
+
+    /// Another pod, whose volume does not show that it is a member. It may be empty, or have been left by a shrink.
+    /// Only the smallest majority starts, so that no leader is elected without the first pod, which every release has.
+    fn start_without_leader(&self, release: &Release, own: Sid) -> Start {
+        match &self.of_first {
+            Some(ids) if ids.iter().take(ids.len() / 2 + 1).any(|sid| *sid == own) => Start::With(ids.clone()),
+            Some(ids) if ids.contains(&own) => Start::Wait(NO_LEADER),
+            // The members may need this server to finish adding it. None of them follows it before that.
+            Some(ids) => Start::With(ids.iter().copied().chain([own]).collect()),
+            // One Java server of two does not answer. Two servers have no quorum without the first.
+            None if self.has_data && self.kept.is_none() && release.ids.len() == 2 && release.ids.contains(&own) => {
+                Start::With(release.ids.clone())
+            }
+            None => Start::Wait(NO_ANSWER),
+        }
+    }
+}
+
+/// A server that never had a leader leaves only an empty snapshot and epochs of 0.
+fn has_data(folder: &Path) -> io::Result<bool> {
+    let files = match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        files => files?,
+    };
+    for file in files {
+        let file = file?;
+        let name = file.file_name();
+        let is_data = match name.to_string_lossy().split('.').collect::<Vec<_>>()[..] {
+            ["snapshot", "0", ..] => false,
+            ["snapshot" | "log", ..] | ["zebu", "expected-log" | "refilling" | "damaged"] => true,
+            ["currentEpoch"] => fs::read(file.path())?.trim_ascii() != b"0",
+            _ => false,
+        };
+        if is_data {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 fn stored(data: &Path) -> Result<Known> {
@@ -228,11 +337,14 @@ fn stored(data: &Path) -> Result<Known> {
     };
     let invalid = |name, error| format!("{}: {error}", data.join(name).display());
     let kept = read(KEPT)?.map(|text| parse_kept(&text)).transpose();
-    let entered = read(ENTERED)?.map(|text| listed(&text)).transpose();
+    let has_data = at(&data.join("version-2"), has_data)?;
+    // An ensemble that was founded but never had a leader binds nobody.
+    let entered = read(ENTERED)?.filter(|text| has_data || !text.starts_with(FOUNDED));
+    let entered = entered.map(|text| listed(&text)).transpose();
     Ok(Known {
         kept: kept.map_err(|error| invalid(KEPT, error))?,
         entered: entered.map_err(|error| invalid(ENTERED, error))?.as_ref().map(ids_of),
-        has_data: fs::read_dir(data.join("version-2")).is_ok_and(|mut files| files.next().is_some()),
+        has_data,
         ..Known::default()
     })
 }
@@ -246,10 +358,13 @@ fn parse_kept(text: &str) -> Result<Kept> {
 }
 
 /// Notes the list before the older ones go, so that no crash leaves a volume that seems to come from another chart.
-fn replace_stored(data: &Path, list: &QuorumConfig) -> io::Result<()> {
+fn replace_stored(data: &Path, list: &QuorumConfig, is_founded: bool) -> io::Result<()> {
     fs::create_dir_all(data)?;
     let temporary = data.join(format!("{ENTERED}.tmp"));
     let mut file = File::create(&temporary)?;
+    if is_founded {
+        writeln!(file, "{FOUNDED}=true")?;
+    }
     file.write_all(lines(list).join("\n").as_bytes())?;
     file.sync_all()?;
     fs::rename(temporary, data.join(ENTERED))?;
@@ -309,7 +424,7 @@ mod tests {
     #[test]
     fn only_the_first_pod_founds_an_ensemble() {
         let mut known = Known::default();
-        assert_eq!(known.start(&release(3), Sid(1)), Start::With(ids(3)));
+        assert_eq!(known.start(&release(3), Sid(1)), Start::Found);
         assert_eq!(known.start(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
         assert_eq!(known.start_fixed(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
         known.of_first = Some(ids(3));
@@ -346,7 +461,66 @@ mod tests {
             has_data: true,
             ..Known::default()
         };
-        assert_eq!(of_another_chart.start(&release(3), Sid(3)), Start::With(ids(3)));
+        assert_eq!(of_another_chart.start(&release(3), Sid(1)), Start::With(ids(3)));
+        assert_eq!(of_another_chart.start(&release(2), Sid(2)), Start::With(ids(2)));
+    }
+
+    #[test]
+    fn volumes_left_by_a_shrink_have_no_quorum_without_the_first_pod() {
+        for start in [Known::start, Known::start_fixed] {
+            for has_data in [false, true] {
+                let mut known = Known {
+                    has_data,
+                    ..Known::default()
+                };
+                for own in [Sid(2), Sid(3)] {
+                    assert_eq!(start(&known, &release(3), own), Start::Wait(NO_ANSWER));
+                }
+                known.of_first = Some(ids(3));
+                assert_eq!(start(&known, &release(3), Sid(2)), Start::With(ids(3)));
+                assert_eq!(start(&known, &release(3), Sid(3)), Start::Wait(NO_LEADER));
+                known.serving = Some(ids(3));
+                assert_eq!(start(&known, &release(3), Sid(3)), Start::With(ids(3)));
+            }
+        }
+        assert_eq!(volume(2).start_fixed(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
+        assert_eq!(volume(3).start_fixed(&release(3), Sid(2)), Start::With(ids(3)));
+        assert_eq!(volume(4).start_fixed(&release(5), Sid(4)), Start::Wait(NO_ANSWER));
+    }
+
+    #[test]
+    fn empty_first_pod_founds_nothing_beside_other_servers() {
+        assert!(
+            Known::default()
+                .to_ask(&release(1), Sid(1))
+                .is_superset(&[Sid(2), Sid(3)].into())
+        );
+        assert_eq!(volume(1).to_ask(&release(1), Sid(1)), Ids::new());
+        let known = Known {
+            of_others: ids(3),
+            ..Known::default()
+        };
+        assert_eq!(known.start(&release(1), Sid(1)), Start::With(ids(3)));
+        assert_eq!(known.start_fixed(&release(1), Sid(1)), Start::With(ids(3)));
+    }
+
+    #[test]
+    fn only_an_ensemble_that_never_had_a_leader_is_founded_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let (data, list) = (folder.path(), release(3).list(&ids(3)));
+        let put = |name, text| fs::write(data.join("version-2").join(name), text).unwrap();
+        let starts =
+            || [Known::start, Known::start_fixed].map(|start| start(&stored(data).unwrap(), &release(1), Sid(1)));
+        fs::create_dir(data.join("version-2")).unwrap();
+        for name in ["acceptedEpoch", "currentEpoch", "snapshot.0", "zebu.lock"] {
+            put(name, "0");
+        }
+        replace_stored(data, &list, false).unwrap();
+        assert_eq!(starts(), [Start::With(ids(3)), Start::With(ids(3))]);
+        replace_stored(data, &list, true).unwrap();
+        assert_eq!(starts(), [Start::Found, Start::Found]);
+        put("currentEpoch", "1");
+        assert_eq!(starts(), [Start::With(ids(3)), Start::With(ids(3))]);
     }
 
     #[test]
@@ -372,7 +546,7 @@ mod tests {
         let replaced = stored(data).unwrap().kept.unwrap().replaced;
         write_list(&file, &replaced).unwrap();
         assert_eq!(in_force(), ids(3));
-        replace_stored(data, &replaced).unwrap();
+        replace_stored(data, &replaced, false).unwrap();
         assert_eq!((in_force(), stored(data).unwrap().entered), (ids(1), Some(ids(1))));
     }
 }

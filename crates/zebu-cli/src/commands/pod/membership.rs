@@ -24,7 +24,7 @@ const ANSWER_MS: u32 = 10_000;
 const PAUSE: Duration = Duration::from_secs(1);
 /// Time for leaving, in which another member may have to restart. The pod's grace period allows for it.
 const LEAVE_MAX: Duration = Duration::from_secs(120);
-/// Time after which a pod stops without knowing whether it will come back.
+/// Time after which a pod leaves without knowing whether it will come back.
 const UNANSWERED_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Args)]
@@ -65,7 +65,7 @@ impl Attend {
         let (server, mut notes) = (OwnServer::new(&self.options)?, Notes::default());
         if let Err(error) = self.options.replicas() {
             notes.say(format!(
-                "do not lower replicaCount, because no pod can tell that it must leave: {error}"
+                "this pod cannot tell a restart from a shrink, and will leave the members whenever it stops: {error}"
             ));
         }
         let mut was_member = false;
@@ -84,7 +84,12 @@ impl Attend {
         let release = Release::read(&self.options.release)?;
         let (own, members, state) = server.state()?;
         if state.mode == "looking" {
-            return Err("the server has no leader".into());
+            return Err(match members.is_subset(&release.ids) {
+                true => "the server has no leader".into(),
+                false => "the server has no leader, and members beyond replicaCount; set replicaCount back, or delete \
+                          pods and volumes if the ensemble has never served"
+                    .into(),
+            });
         }
         if !members.contains(&own) {
             // A pod that has just started is wanted. One that was removed may be about to stop.
@@ -133,10 +138,7 @@ impl Leave {
         if own == release.first {
             return Ok(());
         }
-        let replicas = within(UNANSWERED_MAX, || self.options.replicas()).map_err(|error| {
-            format!("server {own} stays a member, as it is unknown whether its pod comes back: {error}")
-        })?;
-        if !is_surplus(&release, replicas, own) {
+        if !must_leave(&release, within(UNANSWERED_MAX, || self.options.replicas()).ok(), own) {
             return Ok(());
         }
         let mut may_hand_over = true;
@@ -161,6 +163,11 @@ impl Leave {
 /// Returns whether the StatefulSet has shrunk below this server. With no pods at all, the ensemble only rests.
 fn is_surplus(release: &Release, replicas: i64, sid: Sid) -> bool {
     replicas > 0 && release.ordinal(sid) >= replicas
+}
+
+/// In doubt a server leaves: if its pod comes back it joins again, but if not, it could take the quorum with it.
+fn must_leave(release: &Release, replicas: Option<i64>, sid: Sid) -> bool {
+    replicas.is_none_or(|replicas| is_surplus(release, replicas, sid))
 }
 
 fn within<T>(limit: Duration, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
@@ -247,5 +254,7 @@ mod tests {
         let release = Release::parse("server.11=zk-0.zk:2888:3888").unwrap();
         let surplus = |replicas| Vec::from_iter((10..=13).filter(|id| is_surplus(&release, replicas, Sid(*id))));
         assert_eq!([surplus(0), surplus(1), surplus(3)], [vec![], vec![12, 13], vec![]]);
+        let leaves = [None, Some(1), Some(3)].map(|replicas| must_leave(&release, replicas, Sid(12)));
+        assert_eq!(leaves, [true, true, false]);
     }
 }

@@ -60,6 +60,12 @@ impl Release {
         sid.0.saturating_sub(self.first.0)
     }
 
+    /// Returns the ids of the first pods, of which the chart allows 255.
+    pub(super) fn first_ids(&self, count: i64) -> Ids {
+        let id = |ordinal| Sid(self.first.0.saturating_add(ordinal));
+        (0..count.min(255)).map(id).collect()
+    }
+
     pub(super) fn host(&self, sid: Sid) -> String {
         format!("{}-{}.{}", self.name, self.ordinal(sid), self.domain)
     }
