@@ -7,10 +7,10 @@ ours:
     fourlwCommandsWhitelist, fullnameOverride, global, heapSize, hostAliases, image, initContainers, initLimit, jobAnnotations,
     jvmFlags, kubeVersion, lifecycleHooks, listenOnAllIPs, livenessProbe, logLevel, maxClientCnxns, maxSessionTimeout, membership,
     metrics, minReadySeconds, minServerId, nameOverride, namespaceOverride, networkPolicy, nodeAffinityPreset, nodeSelector, pdb,
-    persistence, podAffinityPreset, podAnnotations, podAntiAffinityPreset, podLabels, podManagementPolicy, podSecurityContext,
-    preAllocSize, priorityClassName, readinessProbe, replicaCount, resources, resourcesPreset, revisionHistoryLimit,
-    schedulerName, service, serviceAccount, sidecars, snapCount, startupProbe, syncLimit, tickTime, tls, tolerations,
-    topologySpreadConstraints, updateStrategy, usePasswordFiles, volumePermissions, zooServers]
+    persistence, podAffinityPreset, podAnnotations, podAntiAffinityPreset, podDisruptionBudget, podLabels, podManagementPolicy,
+    podSecurityContext, preAllocSize, priorityClassName, readinessProbe, replicaCount, resources, resourcesPreset,
+    revisionHistoryLimit, rollingUpdatePartition, schedulerName, securityContext, service, serviceAccount, sidecars, snapCount,
+    startupProbe, syncLimit, tickTime, tls, tolerations, topologySpreadConstraints, updateStrategy, usePasswordFiles, volumePermissions, zooServers]
   ".image": [debug, digest, pullPolicy, pullSecrets, registry, repository, tag]
   ".autopurge": [purgeInterval, snapRetainCount]
   ".auth": [client, quorum, superuser]
@@ -52,3 +52,32 @@ ours:
 
 # Keys that well-known parent charts keep under `zookeeper:` for their own templates. They have no effect here.
 parents: [.url, .urlOverride, .port, .metrics.service.enabled, .service.publishNotReadyAddresses]
+
+# What other charts call our keys. Such a key passes if it is empty or has the same value as ours.
+synonyms:
+  .replicas: replicaCount
+  .servers: replicaCount
+  .size: replicaCount
+  .clusterSize: replicaCount
+  .nodeCount: replicaCount
+  .containerPort: containerPorts.client
+  .tlsContainerPort: containerPorts.tls
+  .followerContainerPort: containerPorts.follower
+  .electionContainerPort: containerPorts.election
+  .imagePullPolicy: image.pullPolicy
+  .imagePullSecrets: image.pullSecrets
+  .imageTag: image.tag
+  .storageClass: persistence.storageClass
+  .storageClassName: persistence.storageClass
+  .persistence.className: persistence.storageClass
+  .persistence.storage: persistence.size
+  .persistence.storageSize: persistence.size
+  .persistence.claimName: persistence.existingClaim
+  .service.followerPort: service.ports.follower
+  .service.electionPort: service.ports.election
+  .service.tlsClientPort: service.ports.tls
+  .service.nodePort: service.nodePorts.client
+  .service.nodePorts.clientTls: service.nodePorts.tls
+  .metrics.prometheusRule.selector: metrics.prometheusRule.additionalLabels
+  .pdb.enabled: pdb.create
+  .serviceAccount.enabled: serviceAccount.create

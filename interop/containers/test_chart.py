@@ -85,6 +85,15 @@ def test_values_become_settings():
         ("configuration=sslQuorum", "may protect"),
         ("extraEnvVarsSecret=mine", "may protect"),
         ("extraEnvVars[0].name=ZOO_ENABLE_AUTH,extraEnvVars[0].value=yes", "may protect"),
+        ("extraEnvVarsCM=mine", "may protect"),
+        ("extraEnvVars[0].name=ALLOW_ANONYMOUS_LOGIN,extraEnvVars[0].value=no", "may protect"),
+        ("extraEnvVars[0].name=ZOOKEEPER_SESSION_REQUIRE_CLIENT_SASL_AUTH,extraEnvVars[0].value=true", "may protect"),
+        ("extraEnvVars[0].name=JVMFLAGS_FILE,extraEnvVars[0].value=/flags", "may protect"),
+        ("extraEnvVars[0].name=ZOO_CFG_dataDir,extraEnvVars[0].value=/other", "sets dataDir itself"),
+        ("extraEnvVars[0].name=ZOO_CFG_server_4,extraEnvVars[0].value=a:1:2", "sets server.4 itself"),
+        ("jvmFlags=-Dzookeeper.clientPort=1", "clientPort itself"),
+        ("config=sslQuorum", "config"),
+        ("image.repository=signoz/zookeeper", "Java's ZooKeeper"),
         ("extraVolumeMounts[0].mountPath=/opt/bitnami/zookeeper/conf/zoo_jaas.conf", "may protect"),
         ("image.repository=bitnamilegacy/zookeeper", "Bitnami's image"),
         ("replicaCount=3,persistence.existingClaim=one", "cannot share"),
@@ -117,8 +126,12 @@ def test_yes_and_no_mean_what_they_mean_in_zoo_cfg():
 
 
 def test_variables_that_became_settings_do_not_reach_the_server():
-    variables = [{"name": "ZOO_MAX_CNXNS", "value": "9"}, {"name": "TZ", "value": "UTC"}]
-    assert pod_of(render(extraEnvVars=variables))["containers"][0]["env"] == variables[1:]
+    given = {"TZ": "UTC", "ZOO_MAX_CNXNS": "9", "ZOO_LOG_LEVEL": "WARN", "ZOO_4LW_COMMANDS_WHITELIST": "*"}
+    given |= {"ZOO_ENABLE_AUTH": "no", "ALLOW_ANONYMOUS_LOGIN": "yes"}
+    variables = [{"name": name, "value": value} for name, value in given.items()]
+    objects = render(extraEnvVars=variables)
+    assert pod_of(objects)["containers"][0]["env"] == variables[:1]
+    assert lines(objects) >= {"maxCnxns=9", "log.level=warn", "4lw.commands.whitelist=*"}
 
 
 @pytest.mark.parametrize(
@@ -194,6 +207,20 @@ def test_new_pod_waits_for_the_ensemble_until_it_is_deleted(tmp_path):
         process.terminate()
     assert "second history" in line and process.returncode == 1
     assert not (tmp_path / "data").exists()
+
+
+def test_first_pod_founds_an_ensemble_once_enough_pods_fit(tmp_path):
+    servers = [f"server.{ordinal + 1}=zk-{ordinal}.no..name:2888:3888\n" for ordinal in range(3)]
+    (tmp_path / "release.cfg").write_text("".join(servers))
+    (tmp_path / "lower.cfg").write_text(servers[0])
+    (tmp_path / "zoo.cfg").write_text("")
+    enter = ZEBU, "pod", "enter", "release.cfg", "zoo.cfg", "--pod=zk-0", "--data=data", "--port=1", "--together"
+    with subprocess.Popen(enter, cwd=tmp_path, stderr=subprocess.PIPE, text=True) as process:
+        line = process.stderr.readline()
+        (tmp_path / "lower.cfg").replace(tmp_path / "release.cfg")
+        process.stderr.read()
+    assert "lower replicaCount" in line and process.returncode == 0
+    assert (tmp_path / "zoo.cfg").read_text().count("server.") == 1
 
 
 def test_list_of_keys_is_that_of_the_schema():

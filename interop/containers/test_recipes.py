@@ -102,11 +102,46 @@ def test_keys_of_a_parent_pass(tmp_path):
     check_address(render(stand_in(tmp_path / "parent", values))[1], "r-zookeeper:2182")
 
 
+def test_values_of_older_charts_are_followed(tmp_path):
+    stores = {"client_keystore_path": "/store", "client_port": 3181, "disable_base_client_port": True}
+    values = {
+        "auth": {"enabled": False, "clientUser": "app", "clientPassword": "x", "serverUsers": "app", "existingSecret": None},
+        "config": "",
+        "topologySpreadConstraints": {},
+        "replicas": 1,
+        "containerPort": 2181,
+        "tlsContainerPort": 3181,
+        "securityContext": {"enabled": True, "fsGroup": 2000, "runAsUser": 3000},
+        "updateStrategy": "RollingUpdate",
+        "rollingUpdatePartition": 1,
+        "podDisruptionBudget": {"minAvailable": 2},
+        "service": {
+            "followerPort": 2888,
+            "electionPort": 3888,
+            "tlsClientPort": 3181,
+            "nodePorts": {"clientTls": ""},
+            "tls": {"client_enable": False, "quorum_enable": False, **stores},
+        },
+        "tls": {"quorum": {"enabled": False, "keystorePath": "/store", "passwordsSecretName": None}},
+        "metrics": {"timeoutSeconds": 3, "prometheusRule": {"selector": {"prometheus": "mine"}}},
+    }
+    objects = render(stand_in(tmp_path / "parent", values))[1]
+    servers = objects["StatefulSet", "r-zookeeper"]["spec"]
+    pod = servers["template"]["spec"]
+    assert (pod["securityContext"]["fsGroup"], pod["containers"][0]["securityContext"]["runAsUser"]) == (2000, 3000)
+    assert servers["updateStrategy"] == {"type": "RollingUpdate", "rollingUpdate": {"partition": 1}}
+    assert objects["PodDisruptionBudget", "r-zookeeper"]["spec"]["minAvailable"] == 2
+
+
 @pytest.mark.parametrize(
     ("values", "message"),
     [
         ({"replicacount": 3}, "mean replicaCount"),
         ({"replicas": 3}, "mean replicaCount"),
+        ({"servers": 3}, "mean replicaCount"),
+        ({"persistence": {"storageClassName": "fast"}}, "mean storageClass"),
+        ({"metrics": {"serviceMonitor": {"enabled": True, "labels": {"a": "b"}}}}, "mean additionalLabels"),
+        ({"auth": {"clientPassword": "x"}}, "may protect"),
         ({"persistance": {"size": "1Gi"}}, "mean persistence"),
         ({"persistence": {"szie": "1Gi"}}, "mean size"),
         ({"tls": {"client": {"enabeld": False}}}, "mean enabled"),

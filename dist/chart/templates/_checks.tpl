@@ -5,6 +5,9 @@
 {{- if or (regexMatch "bitnami.*/zookeeper$" $values.image.repository) (contains "-debian-" (toString $values.image.tag)) }}
   {{- fail "image: this is Bitnami's image. Set image.registry, image.repository and image.tag to an image of zebu" }}
 {{- end }}
+{{- if and (regexMatch `zookeeper|kafka` (base $values.image.repository)) (not (contains "zebu" (print $values.image.repository $values.image.tag))) }}
+  {{- fail (printf "image: %s seems to have Java's ZooKeeper. Set image.registry, image.repository and image.tag to an image of zebu, with zebu in its name or tag" $values.image.repository) }}
+{{- end }}
 {{- range $key, $remedy := dict "configuration" "config" "existingConfigmap" "config" "extraEnvVarsCM" "extraEnvVars" "extraEnvVarsSecret" "extraEnvVars" "args" "config" }}
   {{- if get $values $key }}
     {{- fail (printf "%s is not understood, and may protect the ensemble. Move its content to `%s`" $key $remedy) }}

@@ -1,22 +1,41 @@
 {{/* The settings that the user has chosen: `config`, and the variables of Bitnami's image. */}}
 {{- define "zebu.chosenSettings" -}}
 {{- $all := dict }}
-{{- $numbers := dict "ZOO_MAX_CNXNS" "maxCnxns" "ZOO_ADMIN_SERVER_PORT_NUMBER" "admin.serverPort" }}
-{{- $switches := dict "ZOO_ENABLE_ADMIN_SERVER" "admin.enableServer" "ZOO_FIPS_MODE" "fips-mode" "ZOO_RECONFIG_ENABLED" "reconfigEnabled" }}
+{{- $table := .Files.Get "variables.yaml" | fromYaml }}
 {{- range include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray }}
   {{- $isText := and (hasKey . "value") (not (contains "$(" (toString .value))) (not (hasSuffix "_FILE" .name)) }}
+  {{- $isYes := has (toString .value | lower) (list "yes" "true" "1") }}
+  {{- $isNo := has (toString .value | lower) (list "no" "false" "0" "") }}
   {{- if and $isText (hasPrefix "ZOO_CFG_" .name) (ne .name "ZOO_CFG_EXTRA") }}
     {{- $_ := set $all (trimPrefix "ZOO_CFG_" .name | replace "_" ".") .value }}
-  {{- else if and $isText (hasKey $numbers .name) }}
-    {{- $_ := set $all (get $numbers .name) .value }}
-  {{- else if and $isText (hasKey $switches .name) }}
-    {{- $_ := set $all (get $switches .name) (has (toString .value | lower) (list "yes" "true" "1")) }}
-  {{- else if and (hasPrefix "ZOO_" .name) (ne .name "ZOO_HEAP_SIZE") }}
+  {{- else if and $isText (hasKey $table.settings .name) }}
+    {{- $_ := set $all (get $table.settings .name) .value }}
+  {{- else if and $isText (hasKey $table.switches .name) (or $isYes $isNo) }}
+    {{- $_ := set $all (get $table.switches .name) $isYes }}
+  {{- else if and $isText (eq .name "ZOO_LOG_LEVEL") }}
+    {{- $_ := set $all "log.level" (include "zebu.logLevel" .value) }}
+  {{- else if and $isText (hasKey $table.protections .name) (or $isYes $isNo) }}
+    {{- $side := get $table.protections .name | splitList "." }}
+    {{- if ne $isYes (index $.Values (first $side) (last $side) "enabled" | default false) }}
+      {{- fail (printf "extraEnvVars: %s may protect the ensemble, and differs from %s.enabled. Use that value" .name (join "." $side)) }}
+    {{- end }}
+  {{- else if and $isText (eq .name "ALLOW_ANONYMOUS_LOGIN") }}
+    {{- if not (or $isYes $.Values.auth.client.enabled) }}
+      {{- fail "extraEnvVars: ALLOW_ANONYMOUS_LOGIN may protect the ensemble only with logins. Set auth.client.enabled" }}
+    {{- end }}
+  {{- else if and (include "zebu.isOfAnImage" .name) (not (has .name $table.ignored)) }}
     {{- fail (printf "extraEnvVars: %s is not understood, and may protect the ensemble. Use the chart's value for it, or put its setting into `config`" .name) }}
   {{- end }}
 {{- end }}
 {{- if get $all "admin.enableServer" }}{{ $all = merge $all (dict "admin.serverAddress" "0.0.0.0") }}{{ end }}
-{{- range $key, $value := .Values.config }}{{ $_ := set $all $key $value }}{{ end }}
+{{- range $key, $value := .Values.config | default dict }}{{ $_ := set $all $key $value }}{{ end }}
+{{- /* Volumes, probes and `zebu pod` rely on these. */}}
+{{- $fixed := `(zookeeper\.)?(server\.\d+|dataDir|dataLogDir|clientPort|dynamicConfigFile|ownId)=` }}
+{{- $flags := print .Values.jvmFlags (toJson .Values.extraEnvVars) }}
+{{- range $key, $_ := $all }}{{ $flags = printf "%s -D%s=" $flags $key }}{{ end }}
+{{- with regexFind (print "-D" $fixed) $flags }}
+  {{- fail (printf "the chart sets %s itself. Remove it from extraEnvVars, jvmFlags and config; persistence, dataLogDir, containerPorts and zooServers are the values for such settings" (trimPrefix "-D" . | trimSuffix "=")) }}
+{{- end }}
 {{- /* YAML reads yes and no as booleans. These settings know only the words, and take any other for their default. */}}
 {{- range $key, $value := $all }}
   {{- if and (kindIs "bool" $value) (has (trimPrefix "zookeeper." $key) (list "skipACL" "forceSync" "leaderServes")) }}
@@ -24,6 +43,15 @@
   {{- end }}
 {{- end }}
 {{- toJson $all }}
+{{- end }}
+
+{{/* NAME: not empty if only the entry point of an image would read this variable. The chart's pods run none. */}}
+{{- define "zebu.isOfAnImage" -}}
+{{ if regexMatch `^(ZOO_|ZOOKEEPER_|ALLOW_ANONYMOUS_LOGIN|JVMFLAGS_FILE$)` . }}true{{ end }}
+{{- end }}
+
+{{- define "zebu.logLevel" -}}
+{{ . | default "off" | lower | replace "all" "trace" | replace "fatal" "error" }}
 {{- end }}
 
 {{/* All text in which the user may have set a key. */}}
@@ -43,7 +71,7 @@
 {{/* Not empty if the members change with reconfig, which skipACL would open to every client. */}}
 {{- define "zebu.reconfigures" -}}
 {{- $text := regexReplaceAll `skipACL\W+no\b` (include "zebu.chosenText" .) "" }}
-{{- $isOff := regexMatch `skipACL|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom|reconfigEnabled\W+false` $text }}
+{{- $isOff := regexMatch `skipACL|(JVMFLAGS|_OPTS|_OPTIONS)","valueFrom|reconfigEnabled\W+(?i:false|no)` $text }}
 {{- if and (include "zebu.hasSuperuser" .) (not $isOff) (not .Values.zooServers) }}true{{ end }}
 {{- end }}
 
@@ -110,7 +138,7 @@ clientPortAddress: 127.0.0.1
 4lw.commands.whitelist: {{ quote $values.fourlwCommandsWhitelist }}
 autopurge.snapRetainCount: {{ $values.autopurge.snapRetainCount }}
 autopurge.purgeInterval: {{ $values.autopurge.purgeInterval }}
-log.level: {{ $values.logLevel | default "off" | lower | replace "all" "trace" | replace "fatal" "error" | quote }}
+log.level: {{ include "zebu.logLevel" $values.logLevel | quote }}
 quorumListenOnAllIPs: {{ $values.listenOnAllIPs }}
 standaloneEnabled: false
 reconfigEnabled: {{ include "zebu.reconfigures" . | default false }}

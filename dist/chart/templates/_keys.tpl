@@ -8,22 +8,33 @@ them all. So in a subchart, such a key passes unless it is close to one of ours,
 {{- range $parent, $ours := $keys.ours }}
   {{- $values := $.Values }}
   {{- range splitList "." $parent | compact }}{{ $values = get $values . | default dict }}{{ end }}
+  {{- $isUnused := and (ne $parent ".") (eq (toString $values.enabled) "false") }}
   {{- range $key, $value := $values }}
     {{- $path := print (trimSuffix "." $parent) "." $key }}
-    {{- if not (or (has $key $ours) (has $path $keys.parents)) }}
+    {{- if hasKey $keys.synonyms $path }}
+      {{- $meant := $.Values }}
+      {{- range get $keys.synonyms $path | splitList "." }}{{ $meant = get ($meant | default dict) . }}{{ end }}
+      {{- $isEmpty := and (empty $value) (not (kindIs "bool" $value)) }}
+      {{- if not (or $isEmpty (and $isUnused (ne $key "enabled")) (eq (toString $value) (toString $meant))) }}
+        {{- fail (printf "%s is unknown. Did you mean %s?" (trimPrefix "." $path) (get $keys.synonyms $path)) }}
+      {{- end }}
+    {{- else if not (or (has $key $ours) (has $path $keys.parents)) }}
       {{- $name := trimPrefix "." $path }}
       {{- range $ours }}
-        {{- if or (include "zebu.isClose" (list $key .)) (eq (print $key ">" .) "replicas>replicaCount") }}
+        {{- /* Such as storageClassName for storageClass. At the top, and under auth and tls, words recur by chance. */}}
+        {{- $mayBePart := and $value (not $isUnused) (not (regexMatch `^\.($|auth|tls|metrics$)` $parent)) (ge (min (len $key) (len .)) 6) }}
+        {{- $isPart := and $mayBePart (or (hasPrefix . $key) (hasSuffix (lower $key) (lower .))) }}
+        {{- if or $isPart (include "zebu.isClose" (list $key .)) }}
           {{- fail (printf "%s is unknown. Did you mean %s?" $name .) }}
         {{- end }}
       {{- end }}
       {{- $words := `auth|tls|ssl|sasl|acl|passw|secret|cert|jaas|kerberos|krb|secur|store|anonym|crypt|login|credential|superuser|networkpolicy|(?-i:^envs?|Env)`}}
       {{- $isProtection := regexMatch (print "(?i)" $words) $name }}
-      {{- if and $isProtection (not (include "zebu.isOff" (list $key $value))) }}
+      {{- if and $isProtection (not $isUnused) (not (include "zebu.isOff" (list $key $value))) }}
         {{- fail (printf "%s is not understood, and may protect the ensemble. Use the chart's value for it, or put its setting into `config`" $name) }}
       {{- else if not (or $isSubchart $isProtection) }}
         {{- fail (printf "%s is unknown. values.yaml of the chart has the keys" $name) }}
-      {{- else if and (not $isProtection) (kindIs "map" $value) }}
+      {{- else if and (not $isProtection) (not $isUnused) (kindIs "map" $value) }}
         {{- range $inner, $setting := $value }}
           {{- if and (regexMatch (print "(?i)" $words) $inner) (not (include "zebu.isOff" (list $inner $setting))) }}
             {{- fail (printf "%s.%s is not understood, and may protect the ensemble. Use the chart's value for it" $name $inner) }}
@@ -43,7 +54,8 @@ them all. So in a subchart, such a key passes unless it is close to one of ours,
 {{- else if kindIs "map" $value }}
   {{- $isOff := true }}
   {{- range $key, $inner := $value }}{{ $isOff = and $isOff (include "zebu.isOff" (list $key $inner)) }}{{ end }}
-  {{- if or $isOff (eq (toString $value.enabled) "false") }}true{{ end }}
+  {{- /* The second pair is that of service.tls in older charts. */}}
+  {{- if or $isOff (eq (toString $value.enabled) "false") (eq (toJson (list $value.client_enable $value.quorum_enable)) "[false,false]") }}true{{ end }}
 {{- else if not $value }}true
 {{- end }}
 {{- end }}

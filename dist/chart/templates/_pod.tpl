@@ -6,7 +6,7 @@
   {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) }}
 {{- end -}}
 automountServiceAccountToken: {{ .Values.automountServiceAccountToken | default false }}
-securityContext: {{ include "zebu.securityContext" (list . .Values.podSecurityContext) }}
+securityContext: {{ include "zebu.securityContext" (list . "podSecurityContext") }}
 {{- $fields := pick .Values "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- include "zebu.fields" (list . (set $fields "imagePullSecrets" $secrets)) }}
 {{- end }}
@@ -16,14 +16,23 @@ securityContext: {{ include "zebu.securityContext" (list . .Values.podSecurityCo
 {{- $name := list ((.Values.global).imageRegistry | default $image.registry) $image.repository | compact | join "/" -}}
 image: {{ empty $image.digest | ternary (printf "%s:%v" $name ($image.tag | default .Chart.AppVersion)) (print $name "@" $image.digest) | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
-securityContext: {{ include "zebu.securityContext" (list . .Values.containerSecurityContext) }}
+securityContext: {{ include "zebu.securityContext" (list . "containerSecurityContext") }}
 terminationMessagePolicy: FallbackToLogsOnError
 command: [zebu]
 {{- end }}
 
-{{/* (list $ CONTEXT). OpenShift assigns the ids itself. */}}
+{{/* (list $ KEY). OpenShift assigns the ids itself. */}}
 {{- define "zebu.securityContext" -}}
-{{- $context := (last .).enabled | ternary (omit (last .) "enabled") dict }}
+{{- $context := get (first .).Values (last .) | default dict | deepCopy }}
+{{- /* Older charts have one `securityContext` for both. Its defaults must not override the newer keys. */}}
+{{- $ofPod := list "fsGroup" "fsGroupChangePolicy" "supplementalGroups" "sysctls" }}
+{{- range $key, $value := (first .).Values.securityContext | default dict }}
+  {{- $isHere := or (eq $key "enabled") (eq (has $key $ofPod) (eq (last $) "podSecurityContext")) }}
+  {{- if and $isHere (not (has (print $key "=" $value) (list "enabled=true" "fsGroup=1001" "runAsUser=1001"))) }}
+    {{- $_ := set $context $key $value }}
+  {{- end }}
+{{- end }}
+{{- $context = empty $context.enabled | ternary dict (omit $context "enabled") }}
 {{- $adapts := dig "compatibility" "openshift" "adaptSecurityContext" "auto" ((first .).Values.global | default dict) }}
 {{- if or (eq $adapts "force") (and (eq $adapts "auto") ((first .).Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
   {{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}
@@ -47,11 +56,11 @@ command: [zebu]
 {{- end }}
 {{- end }}
 
-{{/* The variables ZOO_* have become settings. The server must not read them a second time, as those of an image. */}}
+{{/* The images' variables have become settings, so the server must not get them. */}}
 {{- define "zebu.env" -}}
 {{- $all := list }}
 {{- range include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray }}
-  {{- if not (hasPrefix "ZOO_" .name) }}{{ $all = append $all . }}{{ end }}
+  {{- if not (include "zebu.isOfAnImage" .name) }}{{ $all = append $all . }}{{ end }}
 {{- end }}
 {{- with .Values.jvmFlags }}{{ $all = prepend $all (dict "name" "JVMFLAGS" "value" .) }}{{ end }}
 {{- toJson $all }}

@@ -3,10 +3,11 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 {{ include "zebu.metadata" (dict "root" .) }}
 spec:
-  {{- with .Values.pdb.minAvailable }}
+  {{- $older := .Values.podDisruptionBudget | default dict }}
+  {{- with .Values.pdb.minAvailable | default $older.minAvailable }}
   minAvailable: {{ . }}
   {{- else }}
-  maxUnavailable: {{ get .Values.pdb "maxUnavailable" | toString | default 1 }}
+  maxUnavailable: {{ get .Values.pdb "maxUnavailable" | toString | default ($older.maxUnavailable | default 1) }}
   {{- end }}
   selector:
     matchLabels: {{ include "zebu.selector" (list . "zookeeper") }}

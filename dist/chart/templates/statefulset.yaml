@@ -17,7 +17,13 @@ kind: StatefulSet
 spec:
   replicas: {{ $values.replicaCount }}
   serviceName: {{ include "zebu.headless" . }}
-  {{- pick $values "podManagementPolicy" "updateStrategy" "revisionHistoryLimit" | toYaml | nindent 2 }}
+  {{- pick $values "podManagementPolicy" "revisionHistoryLimit" | toYaml | nindent 2 }}
+  {{- /* Older charts have only the type here, and the partition beside it. */}}
+  {{- $strategy := kindIs "string" $values.updateStrategy | ternary (dict "type" $values.updateStrategy) $values.updateStrategy | default dict }}
+  {{- if and $values.rollingUpdatePartition (ne (toString $strategy.type) "OnDelete") }}
+  {{- $strategy = merge (dict "rollingUpdate" (dict "partition" (int $values.rollingUpdatePartition))) $strategy }}
+  {{- end }}
+  updateStrategy: {{ toJson $strategy }}
   {{- /* Java servers find a new pod only when the caches of DNS and of the JVM have expired. */}}
   minReadySeconds: {{ get $values "minReadySeconds" | toString | default (or $replacesJava $isOrdered | ternary 60 0) }}
   selector:
