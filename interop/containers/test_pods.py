@@ -239,7 +239,7 @@ def test_bitnami_release_becomes_zebu_and_goes_back(release, tmp_path):
         return ["zebu" in answer for answer in release.serving().values()]
 
     values = {"heapSize": 128, "global": {"security": {"allowInsecureImages": True}}}
-    release.upgrade(os.environ.get("BITNAMI", HERE / "java/chart"), "java", **values)
+    release.upgrade(os.environ.get("BITNAMI", HERE / "java/chart"), image="java", **values)
     assert not any(runs_zebu())
     with pytest.raises(Failed, match="replicaCount=3 first"):
         release.upgrade(replicaCount=1)
