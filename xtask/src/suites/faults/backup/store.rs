@@ -17,6 +17,7 @@ const KEY: &str = "backup-test";
 const SECRET: &str = "backup-test-secret";
 
 pub(super) enum Store {
+    /// A link to a volume. In an outage it leads nowhere: a folder that is merely removed would be made again.
     Folder(PathBuf),
     Minio {
         program: PathBuf,
@@ -28,7 +29,8 @@ pub(super) enum Store {
 
 impl Store {
     pub(super) fn folder(dir: &Path) -> Result<Self> {
-        fs::create_dir(dir.join("volume"))?;
+        fs::create_dir(dir.join("away"))?;
+        std::os::unix::fs::symlink("volume", dir.join("backup"))?;
         Ok(Self::Folder(dir.join("backup")))
     }
 
@@ -44,7 +46,7 @@ impl Store {
 
     pub(super) fn start(&mut self) -> Result<()> {
         match self {
-            Self::Folder(link) => Ok(std::os::unix::fs::symlink("volume", link)?),
+            Self::Folder(link) => Ok(fs::rename(link.with_file_name("away"), link.with_file_name("volume"))?),
             Self::Minio {
                 program,
                 dir,
@@ -72,7 +74,7 @@ impl Store {
 
     pub(super) fn kill(&mut self) -> Result<()> {
         match self {
-            Self::Folder(link) => Ok(fs::remove_file(link)?),
+            Self::Folder(link) => Ok(fs::rename(link.with_file_name("volume"), link.with_file_name("away"))?),
             Self::Minio { process, .. } => process.take().map_or(Ok(()), |mut process| process.kill()),
         }
     }

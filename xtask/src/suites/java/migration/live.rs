@@ -145,7 +145,7 @@ impl Way<'_> {
     /// synchronized. Returns the leader's index.
     fn all_is_well(&mut self) -> Result<usize> {
         let leader = self.ensemble.wait_until_all_serve(SERVES_WITHIN)?;
-        agreement::await_learners(&self.ensemble, leader, &["zk_synced_followers"], 2)?;
+        agreement::await_learners(self.ensemble, leader, &["zk_synced_followers"], 2)?;
         Ok(leader)
     }
 

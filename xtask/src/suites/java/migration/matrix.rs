@@ -38,7 +38,6 @@ const MOVING: Habits = Habits {
 };
 /// Number of voting members.
 const VOTERS: usize = 3;
-/// How often to query the leader for the number of observers.
 
 /// An ensemble to test, and what happens to it.
 #[derive(Clone, Debug)]
