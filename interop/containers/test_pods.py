@@ -113,8 +113,13 @@ def test_gitops_grows_and_shrinks_in_one_step(release):
 
 
 def lead(release, sid):
-    if (leader := release.leader()) != f"{NAME}-{sid - 1}":
-        release.zebu("move-leader", str(sid), "--auth-file=/conf/superuser", pod=leader)
+    def has_led():
+        if (leader := release.leader()) != f"{NAME}-{sid - 1}":
+            release.zebu("move-leader", str(sid), "--auth-file=/conf/superuser", pod=leader)
+        return True
+
+    # The first pod looks for others before it founds the ensemble, and DNS remembers their absence for 30 s.
+    until(f"server {sid} leads", has_led, seconds=45)
 
 
 def test_adopted_release_loses_a_member_that_could_not_leave(release):
