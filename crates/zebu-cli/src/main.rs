@@ -12,8 +12,8 @@ use std::sync::LazyLock;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 use commands::{
-    activity, backup, bench, check_config, doctor, ensemble, health, inspect, manual, nodes, past, pod, purge, repair,
-    scripting, serve, shell, status, word,
+    activity, backup, bench, check_config, doctor, ensemble, enter, health, inspect, manual, nodes, past, pod, purge,
+    repair, scripting, serve, shell, status, word,
 };
 use common::{exit_codes, help, json};
 
@@ -62,6 +62,8 @@ enum Command {
     Manual(manual::Command),
     #[command(subcommand, hide = true)]
     Pod(pod::Pod),
+    #[command(hide = true)]
+    Enter(enter::Enter),
 }
 
 fn main() -> ExitCode {
@@ -116,5 +118,6 @@ fn run(command: Command) -> ExitCode {
         Command::Word(command) => command.run(),
         Command::Manual(command) => command.run(),
         Command::Pod(command) => command.run(),
+        Command::Enter(command) => command.run(),
     }
 }

@@ -66,7 +66,7 @@ pub use self::server::Server;
 // Helpers of the command `zebu`.
 #[doc(hidden)]
 pub use self::{
-    base::procfs::free_memory_bytes, ops::report::log_threads, server::check_files,
+    base::own_address::missing_address, base::procfs::free_memory_bytes, ops::report::log_threads, server::check_files,
     state::disk_room::disk_reserve_bytes,
 };
 #[doc(hidden)]

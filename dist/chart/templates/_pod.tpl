@@ -6,7 +6,7 @@
   {{- $secrets = append $secrets (kindIs "map" . | ternary . (dict "name" .)) }}
 {{- end -}}
 automountServiceAccountToken: {{ .Values.automountServiceAccountToken | default false }}
-securityContext: {{ include "zebu.securityContext" (list . .Values.podSecurityContext) }}
+securityContext: {{ include "zebu.securityContext" (list . "podSecurityContext") }}
 {{- $fields := pick .Values "nodeSelector" "tolerations" "priorityClassName" "schedulerName" "hostAliases" "dnsPolicy" "dnsConfig" }}
 {{- include "zebu.fields" (list . (set $fields "imagePullSecrets" $secrets)) }}
 {{- end }}
@@ -16,14 +16,23 @@ securityContext: {{ include "zebu.securityContext" (list . .Values.podSecurityCo
 {{- $name := list ((.Values.global).imageRegistry | default $image.registry) $image.repository | compact | join "/" -}}
 image: {{ empty $image.digest | ternary (printf "%s:%v" $name ($image.tag | default .Chart.AppVersion)) (print $name "@" $image.digest) | quote }}
 imagePullPolicy: {{ $image.pullPolicy }}
-securityContext: {{ include "zebu.securityContext" (list . .Values.containerSecurityContext) }}
+securityContext: {{ include "zebu.securityContext" (list . "containerSecurityContext") }}
 terminationMessagePolicy: FallbackToLogsOnError
 command: [zebu]
 {{- end }}
 
-{{/* (list $ CONTEXT). OpenShift assigns the ids itself. */}}
+{{/* (list $ KEY). OpenShift assigns the ids itself. */}}
 {{- define "zebu.securityContext" -}}
-{{- $context := (last .).enabled | ternary (omit (last .) "enabled") dict }}
+{{- $context := get (first .).Values (last .) | default dict | deepCopy }}
+{{- /* Older charts have one `securityContext` for both. Its defaults must not override the newer keys. */}}
+{{- $ofPod := list "fsGroup" "fsGroupChangePolicy" "supplementalGroups" "sysctls" }}
+{{- range $key, $value := (first .).Values.securityContext | default dict }}
+  {{- $isHere := or (eq $key "enabled") (eq (has $key $ofPod) (eq (last $) "podSecurityContext")) }}
+  {{- if and $isHere (not (has (print $key "=" $value) (list "enabled=true" "fsGroup=1001" "runAsUser=1001"))) }}
+    {{- $_ := set $context $key $value }}
+  {{- end }}
+{{- end }}
+{{- $context = empty $context.enabled | ternary dict (omit $context "enabled") }}
 {{- $adapts := dig "compatibility" "openshift" "adaptSecurityContext" "auto" ((first .).Values.global | default dict) }}
 {{- if or (eq $adapts "force") (and (eq $adapts "auto") ((first .).Capabilities.APIVersions.Has "security.openshift.io/v1")) }}
   {{- $context = omit $context "runAsUser" "runAsGroup" "fsGroup" }}
@@ -47,8 +56,12 @@ command: [zebu]
 {{- end }}
 {{- end }}
 
+{{/* The images' variables have become settings, so the server must not get them. */}}
 {{- define "zebu.env" -}}
-{{- $all := include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray | default list }}
+{{- $all := list }}
+{{- range include "zebu.render" (list . .Values.extraEnvVars) | fromYamlArray }}
+  {{- if not (include "zebu.isOfAnImage" .name) }}{{ $all = append $all . }}{{ end }}
+{{- end }}
 {{- with .Values.jvmFlags }}{{ $all = prepend $all (dict "name" "JVMFLAGS" "value" .) }}{{ end }}
 {{- toJson $all }}
 {{- end }}
@@ -95,8 +108,6 @@ tls-{{ $side }}-passwords: {{ include "zebu.secretName" (list $root $tls.passwor
 {{- end }}
 
 {{- define "zebu.mounts" -}}
-- {name: zebu-chart, mountPath: /etc/zebu/chart}
-- {name: zebu-conf, mountPath: /conf}
 - {name: empty-dir, mountPath: /tmp}
 {{- range $name, $_ := include "zebu.tlsSecrets" (list . "client" "quorum") | fromYaml }}
 - {name: {{ $name }}, mountPath: /etc/zebu/{{ $name }}}
@@ -115,6 +126,10 @@ tls-{{ $side }}-passwords: {{ include "zebu.secretName" (list $root $tls.passwor
       - secret:
           name: {{ include "zebu.secretName" (list . ($auth.superuser).existingSecret "superuser") }}
           items: [{key: superuser, path: superuser}]
+          {{- /* Without the secret, each pod draws a password of its own. */}}
+          {{- if and (not ($auth.superuser).existingSecret) (eq (include "zebu.membership" .) "pods") }}
+          optional: true
+          {{- end }}
       {{- end }}
       {{- if $auth.client.enabled }}
       - secret:
@@ -158,4 +173,30 @@ nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerm
 nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: [{weight: 1, preference: {{ $term }}}]}
 {{- end }}
 {{- end }}
+{{- end }}
+
+{{/* (dict "root" $), with step, arguments, secrets, account, and isEarly if the secrets may be missing. */}}
+{{- define "zebu.jobPod" -}}
+metadata:
+  labels: {{ include "zebu.labels" (list .root "job" .root.Values.podLabels) }}
+  annotations: {{ include "zebu.merge" (list .root .root.Values.jobAnnotations) }}
+spec:
+  {{- include "zebu.pod" .root | nindent 2 }}
+  serviceAccountName: {{ .account }}
+  restartPolicy: Never
+  containers:
+    - name: {{ .step }}
+      {{- include "zebu.container" .root | nindent 6 }}
+      args: {{- toYaml .arguments | nindent 8 }}
+      resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
+      volumeMounts:
+        - {name: chart, mountPath: /etc/zebu/chart}
+        {{- range $folder, $_ := .secrets }}
+        - {name: {{ $folder }}, mountPath: /etc/zebu/{{ $folder }}}
+        {{- end }}
+  volumes:
+    - {name: chart, configMap: {name: {{ include "zebu.fullname" .root }}-config, optional: true}}
+    {{- range $folder, $secret := .secrets }}
+    - {name: {{ $folder }}, secret: {secretName: {{ $secret }}, optional: {{ $.isEarly }}}}
+    {{- end }}
 {{- end }}

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use zebu_proto::{DigestAlgorithm, properties, text};
+use zebu_server::config::jaas::password_section;
 
 #[derive(Args)]
 pub(crate) struct Prepare {
@@ -13,7 +14,7 @@ pub(crate) struct Prepare {
     from: PathBuf,
     /// Folder for the results.
     to: PathBuf,
-    /// Make the login in FROM/superuser (super:PASSWORD) the superuser.
+    /// Make the login in FROM/superuser (super:PASSWORD) the superuser. Without that file, draw a password.
     #[arg(long)]
     superuser: bool,
     /// A JAAS section that accepts these users, with the passwords in FROM/SECTION.
@@ -33,7 +34,10 @@ impl Prepare {
     pub(super) fn run(&self) -> Result<(), Box<dyn Error>> {
         let mut config = self.read("zoo.cfg")?.into_bytes();
         if self.superuser {
-            let login = self.read("superuser")?;
+            let login = match self.from.join("superuser").exists() {
+                true => self.read("superuser")?,
+                false => random_login()?,
+            };
             if login.strip_prefix("super:").is_none_or(str::is_empty) {
                 return Err("the key superuser of the secret must have the form super:PASSWORD".into());
             }
@@ -53,7 +57,7 @@ impl Prepare {
                 ("username".to_owned(), &**user),
                 ("password".to_owned(), &self.read(name)?),
             ];
-            jaas += &section(name, options)?;
+            jaas += &password_section(name, options)?;
         }
         for (name, users) in &self.accept {
             let (users, text) = (list(users), self.read(name)?);
@@ -64,7 +68,7 @@ impl Prepare {
                     "{name}: there are {users} users, but the secret has {passwords} passwords"
                 ));
             }
-            jaas += &section(name, users.iter().map(|user| format!("user_{user}")).zip(passwords))?;
+            jaas += &password_section(name, users.iter().map(|user| format!("user_{user}")).zip(passwords))?;
         }
         Ok(jaas)
     }
@@ -79,24 +83,18 @@ impl Prepare {
     }
 }
 
-fn at<T>(path: &Path, access: impl FnOnce(&Path) -> std::io::Result<T>) -> Result<T, String> {
+/// Returns a login that only this pod's server accepts.
+fn random_login() -> Result<String, String> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(|error| format!("no random numbers for the superuser's password: {error}"))?;
+    Ok(format!("super:{:032x}", u128::from_be_bytes(bytes)))
+}
+
+pub(super) fn at<T>(path: &Path, access: impl FnOnce(&Path) -> std::io::Result<T>) -> Result<T, String> {
     access(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Splits users or passwords as Bitnami's image does.
 fn list(text: &str) -> Vec<&str> {
     text.split([',', ';', ' ']).filter(|item| !item.is_empty()).collect()
-}
-
-fn section<'a>(name: &str, options: impl IntoIterator<Item = (String, &'a str)>) -> Result<String, String> {
-    let escape = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-    let mut text = format!("{name} {{\n  org.apache.zookeeper.server.auth.DigestLoginModule required");
-    for (option, value) in options {
-        // JAAS has no way to escape a reference to a property.
-        if value.is_empty() || value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
-            return Err(format!("{name}: {option:?} must neither be empty nor contain ${{...}}"));
-        }
-        text += &format!("\n  \"{}\"=\"{}\"", escape(&option), escape(value));
-    }
-    Ok(text + ";\n};\n")
 }

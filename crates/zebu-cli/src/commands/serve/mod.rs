@@ -1,6 +1,8 @@
 //! `zebu serve`: run a server.
 
 mod local;
+mod network;
+mod root_acl;
 mod systemd;
 
 use std::io::{IsTerminal, Write};
@@ -13,6 +15,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use zebu_server::config::{Config, ConfigError, Level, Listen, Notice};
 use zebu_server::{ExitCode as ServerExit, Server};
 
+use self::root_acl::RootAcl;
 use self::systemd::Systemd;
 use crate::common::exit_codes::fail;
 use crate::common::log::Log;
@@ -99,7 +102,12 @@ impl Serve {
 
     fn start(&self, started: &Started, log: &Log, systemd: &Systemd) -> ExitCode {
         systemd.watch(started.clone());
-        let config = match self.source.load() {
+        // A pipe gives its text only once, and a second attempt would start a server without those settings.
+        let loaded = match self.source.config.as_ref().is_none_or(|path| path.is_file()) {
+            true => network::load_when_up(|| self.source.load(), log, systemd),
+            false => self.source.load(),
+        };
+        let config = match loaded {
             Ok((config, notices)) => {
                 log.configure(&config.log);
                 for notice in &notices {
@@ -115,12 +123,22 @@ impl Serve {
                 return exit(ServerExit::InvalidInvocation);
             }
         };
+        let root_acl = match RootAcl::of(&config) {
+            Ok(root_acl) => root_acl,
+            Err(error) => {
+                tracing::error!(target: TARGET, "{error}");
+                return exit(ServerExit::InvalidInvocation);
+            }
+        };
         raise_descriptor_limit();
         let ports = [config.client, config.secure_client];
         let scheme = if config.admin.force_https { "https" } else { "http" };
         match Server::start(config) {
             Ok(server) => {
                 let server = started.get_or_init(|| server);
+                if let Some(Err(error)) = root_acl.map(|acl| acl.set_soon(server.client_address())) {
+                    tracing::error!(target: TARGET, "cannot start the thread for sasl.protectRoot: {error}");
+                }
                 if let Some(address) = server.admin_address() {
                     tracing::info!(target: TARGET, "the console is at {scheme}://{address}/console/");
                 }
