@@ -80,6 +80,9 @@ pub(super) enum Number {
     Decimal(f64),
 }
 
+/// The labels `kind` and `path`, and the value.
+type PathSample = ([String; 2], Number);
+
 /// A metric's type, with the function that reads its value. The variants ending in `By` return one value per label. A
 /// label is the name of a top-level node, or a server id.
 pub(super) enum Source {
@@ -89,7 +92,7 @@ pub(super) enum Source {
     /// Texts, as the labels of a gauge that is always 1. They appear only on the Prometheus page.
     Info(fn(&View<'_>) -> Vec<(&'static str, String)>),
     /// A gauge with the labels `kind` and `path`. It appears only on the Prometheus page, whose reader decides about paths.
-    GaugeByPath(fn(&View<'_>, Option<&[Id]>) -> Vec<([String; 2], Number)>),
+    GaugeByPath(fn(&View<'_>, Option<&[Id]>) -> Vec<PathSample>),
     /// A number that only increases until `srst` resets it.
     Counter(fn(&View<'_>) -> u64),
     CounterBy(fn(&View<'_>) -> Vec<(String, Number)>),
