@@ -263,8 +263,8 @@ impl Known {
             (None, stored) => match (&self.of_first, stored) {
                 // A server that is added must run before the others restart. They do not know it yet.
                 (Some(ids), _) if !ids.contains(&own) || stored == Some(ids) => ids,
-                // The volume may have been left by a shrink, so its list is no base for a step.
-                (None, Some(ids)) if *ids == release.ids && ids.contains(&own) => ids,
+                // The volume may have been left by a shrink, so its list counts only if a running server has it too.
+                (None, Some(ids)) if *ids == release.ids && *ids == self.of_others && ids.contains(&own) => ids,
                 _ => return self.start_without_leader(release, own),
             },
         };
@@ -484,7 +484,17 @@ mod tests {
             }
         }
         assert_eq!(volume(2).start_fixed(&release(3), Sid(2)), Start::Wait(NO_ANSWER));
-        assert_eq!(volume(3).start_fixed(&release(3), Sid(2)), Start::With(ids(3)));
+        for own in [Sid(2), Sid(3)] {
+            assert_eq!(volume(3).start_fixed(&release(3), own), Start::Wait(NO_ANSWER));
+        }
+        let beside_a_running_member = Known {
+            of_others: ids(3),
+            ..volume(3)
+        };
+        assert_eq!(
+            beside_a_running_member.start_fixed(&release(3), Sid(2)),
+            Start::With(ids(3))
+        );
         assert_eq!(volume(4).start_fixed(&release(5), Sid(4)), Start::Wait(NO_ANSWER));
     }
 
