@@ -30,7 +30,7 @@ pub(super) struct Manifest {
 impl Manifest {
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut backup = json!(self);
-        // The checksum covers this copy, which tells a changed digit from a later format.
+        // The format is repeated under the checksum, so that a damaged number is not taken for a newer format.
         backup["format"] = FORMAT.into();
         let file = json!({ "format": FORMAT, "crc32": crc32(&backup), "backup": backup });
         format!("{file}\n").into_bytes()
@@ -71,7 +71,7 @@ impl Manifest {
 
     /// Checks that this is not an older copy of the manifest. `names` were at the top before the manifest was read.
     pub(super) fn check_is_newest(&self, names: &[String], target: &Target) -> Result<(), ArchiveError> {
-        // A killed writer leaves at most the next number behind.
+        // A killed writer can leave one part that the manifest lacks. A higher number shows that the manifest is old.
         match names
             .iter()
             .find(|name| Part::number_of(name) > Some(self.next_number()))

@@ -174,7 +174,7 @@ fn list(root: Option<&str>, xml: &str) -> Result<String, Failure> {
         Some(page) if page.is_truncated.trim() == "true" && page.next_continuation_token.is_empty() => {
             "the list does not say where it continues"
         }
-        // Other tools leave folders without a name behind, and the library would refuse the whole page for one.
+        // Other tools create prefixes that end in `//`, and object_store refuses a page that lists one.
         Some(_) => return Ok(xml.replace("//</Prefix>", "/</Prefix>")),
     };
     Err(Failure::Foreign(why.to_owned()))
