@@ -9,6 +9,7 @@ use zebu_proto::OpCode;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
 
+use crate::batches::RoundTrips;
 use crate::fault::Fault;
 use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
@@ -25,6 +26,7 @@ pub(crate) struct Leading {
     /// The value of the change counter `Leader::membership_number` when the membership was last passed to the `Node`.
     /// Used to detect that the `Node`'s copy may be out of date.
     pub(crate) known_membership: Option<u64>,
+    pub(crate) round_trips: RoundTrips,
 }
 
 impl Leading {
@@ -58,6 +60,9 @@ impl<O: Outside> Member<O> {
                 txn: leading.arena.copy(txn),
             })
             .collect();
+        if !proposals.is_empty() {
+            self.node.close_batch(out.host().mono_ns());
+        }
         // Handle `sync` requests before sending the new proposals, so that a client's later write cannot overtake its
         // `sync`. A `sync` does not have to cover these proposals, because no client has seen their results yet.
         for _ in 0..self.node.take_new_syncs() {
@@ -155,6 +160,7 @@ impl<O: Outside> Member<O> {
         messages: &[LearnerMessage<Bytes>],
     ) -> Result<(), Stopped> {
         self.learner_heard(id, out.host().mono());
+        self.node.learner_heard_at(out.host().mono_ns());
         let is_ack = |message: &LearnerMessage<Bytes>| matches!(message, LearnerMessage::Ack { .. });
         for run in messages.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
             // Stop if handling an earlier message closed the connection to this learner.
@@ -177,8 +183,8 @@ impl<O: Outside> Member<O> {
                 [message] if self.peer.as_observer_master().is_some() => {
                     self.receive_from_observer(out, id, message)?
                 }
-                [message] => self.learner_asked(out, id, message)?,
-                run => self.ask_peer(out, |peer, now, effects| {
+                [message] if !is_ack(message) => self.learner_asked(out, id, message)?,
+                run => self.report_durable(out, |peer, now, effects| {
                     for message in run {
                         peer.receive_from_learner(id, message, now, effects);
                     }
@@ -211,6 +217,7 @@ impl<O: Outside> Member<O> {
                 peer.receive_from_learner(id, message, now, effects)
             }),
             LearnerMessage::Ping { sessions, .. } => {
+                self.ping_answered(out, id);
                 self.learner_reports(id, key, now.mono);
                 for touch in sessions {
                     self.node.active_on_learner(key, touch.session, now);
@@ -317,6 +324,9 @@ impl<O: Outside> Member<O> {
             LeaderEffect::Send(id, message) => {
                 if matches!(message, LeaderMessage::UpToDate) {
                     self.compare_with(id);
+                }
+                if matches!(message, LeaderMessage::Ping { .. }) {
+                    self.ping_sent(out, id);
                 }
                 self.send_with_beat(out, id, &message);
             }

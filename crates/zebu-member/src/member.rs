@@ -259,7 +259,8 @@ impl<O: Outside> Member<O> {
         self.node.last_logged()
     }
 
-    /// Returns the time at which [`Member::turn`] must be called next, if no event arrives earlier.
+    /// Returns the time at which [`Member::turn`] must be called next, if no event arrives earlier. See also
+    /// [`Node::batch_deadline_ns`].
     pub fn deadline(&self) -> Millis {
         if self.has(Fault::WakesForNothing) && self.role == MemberRole::Follower {
             return Millis(0);
@@ -357,7 +358,7 @@ impl<O: Outside> Member<O> {
         if let Some(contact) = &mut self.contact {
             contact.disk.logged(out.host().mono());
         }
-        self.ask_peer(out, |peer, _, effects| peer.flushed(last, effects))
+        self.report_durable(out, |peer, _, effects| peer.flushed(last, effects))
     }
 
     /// Handles the result of reading this server's log in the background to bring a learner up to date. `part` holds
@@ -457,7 +458,7 @@ impl<O: Outside> Member<O> {
         self.watch_room(out)?;
         self.watch_log(out)?;
         self.leave_leader(out.host().mono());
-        self.propose(out)?;
+        self.propose_when_gathered(out)?;
         self.forward(out);
         self.watch_handover(out)?;
         // Send the proposals now, so that the learners log them while this server does.

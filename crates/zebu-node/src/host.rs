@@ -40,6 +40,11 @@ pub trait Host {
         self.now().mono
     }
 
+    /// Returns the time of [`Host::mono`] in nanoseconds.
+    fn mono_ns(&self) -> u64 {
+        self.mono().0.saturating_mul(1_000_000)
+    }
+
     /// Calls `act` with read access to the `Replica`, which holds the tree. Other threads may read it at the same time.
     fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Self::Outputs) -> R) -> R;
 

@@ -97,6 +97,20 @@ impl LogBatch {
         self.records_from(count, start)
     }
 
+    /// Returns the number of transactions that have not been proposed yet.
+    pub(crate) const fn unproposed(&self) -> usize {
+        self.ends.len() - self.proposed
+    }
+
+    /// Moves the transactions that have not been proposed yet to the end of `next`.
+    pub(crate) fn move_unproposed_to(&mut self, next: &mut Self) {
+        for (zxid, txn) in self.records_from(self.proposed, self.proposed_bytes) {
+            next.push_raw(zxid, txn);
+        }
+        self.ends.truncate(self.proposed);
+        self.bytes.truncate(self.proposed_bytes);
+    }
+
     /// Removes the last transaction.
     pub(crate) fn pop(&mut self) {
         self.ends.pop();
@@ -156,6 +170,22 @@ mod tests {
         batch.clear();
         batch.push(&record(9));
         assert_eq!(proposed(&mut batch).len(), 1, "a cleared batch can be reused");
+    }
+
+    #[test]
+    fn unproposed_transactions_move_to_the_next_batch_and_are_proposed_there() {
+        let (mut batch, mut next) = (LogBatch::default(), LogBatch::default());
+        let len = batch.push(&record(1));
+        assert_eq!(batch.propose().count(), 1);
+        batch.push(&record(2));
+        batch.push(&record(3));
+        batch.move_unproposed_to(&mut next);
+        assert_eq!((batch.last_zxid(), batch.byte_len()), (Some(Zxid(1)), len));
+        assert_eq!((batch.unproposed(), next.unproposed()), (0, 2));
+        let moved = next
+            .propose()
+            .map(|(_, txn)| TxnRecord::decode(txn).unwrap().header.zxid);
+        assert_eq!(Vec::from_iter(moved), [Zxid(2), Zxid(3)]);
     }
 
     #[test]

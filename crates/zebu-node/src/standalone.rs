@@ -40,7 +40,8 @@ impl<C: Connection> Standalone<C> {
         &mut self.node
     }
 
-    /// Returns the time at which [`Standalone::turn`] must be called next, if no event arrives earlier.
+    /// Returns the time at which [`Standalone::turn`] must be called next, if no event arrives earlier. See also
+    /// [`Node::batch_deadline_ns`].
     pub fn deadline(&self) -> Millis {
         self.punctuality.postpone(self.next_expiry)
     }

@@ -34,12 +34,17 @@ impl<C: Connection> Node<C> {
         if room.wants_txn {
             self.advance_zxid(host.now());
         }
-        if self.may_log() && host.waits_for_log(&self.common.history.log) {
-            // Replies to earlier writes must not wait for this batch.
-            self.commit_all(host, true)?;
+        self.gather(host.mono_ns());
+        if self.may_log() {
+            if host.waits_for_log(&self.common.history.log) {
+                // Replies to earlier writes must not wait for this batch.
+                self.commit_all(host, true)?;
+            }
+            self.close_batch(host.mono_ns());
         }
         if let Some(last) = self.write_log(host)? {
             self.committed(last);
+            self.gather(host.mono_ns());
         }
         self.commit_all(host, true)
     }

@@ -17,6 +17,7 @@ use super::requests::Requester;
 use super::{Common, Duty, LearnerKey, Node, NodeConfig, Now, Owner, PendingConnect};
 use crate::connection::{Connection, Outputs};
 use crate::container::Sweep;
+use crate::gathering::Gathering;
 use crate::read::Replica;
 use crate::session::Expired;
 
@@ -35,6 +36,7 @@ pub(super) struct Deciding {
     pub(super) pending: Pending,
     pub(super) sweep: Sweep,
     pub(super) endings: Endings,
+    pub(super) gathering: Gathering,
     /// Leader state; `None` on a standalone server.
     pub(super) leading: Option<Leading>,
     /// Whether the tree is being restored from a snapshot. Clients can only delete in the meantime.
@@ -50,6 +52,8 @@ pub(super) struct Leading {
     /// Recently closed global sessions. Learners may not know yet that they are closed.
     pub(super) recently_ended: RecentlyEndedSessions,
     pub(super) membership: Membership,
+    /// See [`Node::learner_heard_at`].
+    pub(super) learner_heard_ns: u64,
     /// The configuration produced by the last reconfiguration. Cleared by `Node::take_reconfig`.
     pub(super) reconfig: Option<Arc<QuorumConfig>>,
     /// Why the last reconfiguration was rejected. Cleared by `Node::take_refusal`.
@@ -65,6 +69,7 @@ impl Leading {
             postponed_moves: BTreeSet::new(),
             recently_ended: RecentlyEndedSessions::new(config),
             membership,
+            learner_heard_ns: 0,
             reconfig: None,
             refusal: None,
             new_syncs: 0,
@@ -78,6 +83,7 @@ impl Deciding {
             pending: Pending::new(replica.tree()),
             sweep: Sweep::new(config.containers, now.mono),
             endings: Endings::left_in(replica.tree()),
+            gathering: Gathering::new(leading.is_none().then_some(0)),
             leading,
             is_restoring: false,
         }

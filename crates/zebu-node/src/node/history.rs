@@ -37,7 +37,7 @@ pub(super) struct History {
     /// An empty batch, kept to reuse its memory.
     spare: LogBatch,
     /// Whether a batch is being made durable.
-    is_logging: bool,
+    pub(super) is_logging: bool,
     /// The last durable transaction in this server's log.
     logged: Zxid,
     /// Whether the files on disk, together with the pending log writes, are enough to restore the tree. After a tree is
@@ -183,10 +183,13 @@ impl<C: Connection> Node<C> {
         self.common.history.is_logging || self.has_log()
     }
 
-    /// Returns whether a new batch can be logged: there are transactions to log, and no other batch is being logged.
+    /// Returns whether a new batch can be logged: there are transactions to log that do not wait in the open batch, and
+    /// no other batch is being logged.
     #[must_use]
     pub fn may_log(&self) -> bool {
-        !self.common.history.is_logging && self.has_log()
+        let History { log, is_logging, .. } = &self.common.history;
+        let waiting = self.batch_deadline_ns().map_or(0, |_| log.unproposed());
+        !is_logging && log.len() > waiting
     }
 
     /// Starts writing the next batch of transactions to the log. If the batch becomes durable during this call, returns
@@ -214,7 +217,11 @@ impl<C: Connection> Node<C> {
 
     fn next_batch(&mut self) -> Option<LogBatch> {
         self.may_log().then(|| {
-            let spare = core::mem::take(&mut self.common.history.spare);
+            let mut spare = core::mem::take(&mut self.common.history.spare);
+            if self.batch_deadline_ns().is_some() {
+                // The commit of the earlier proposals may need this disk, and the open batch may wait for that commit.
+                self.common.history.log.move_unproposed_to(&mut spare);
+            }
             self.take_log(spare)
         })
     }

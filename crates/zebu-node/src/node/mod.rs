@@ -6,6 +6,7 @@
 //! - `requests` receives client requests.
 //! - `prepare`, on a leader or standalone server, turns writes into transactions.
 //! - `learn` forwards a learner's writes to the leader, and receives the resulting proposals.
+//! - `batches` lets new transactions wait for the writes that will soon follow.
 //! - `history` keeps and logs the transactions in flight.
 //! - `commit` applies committed transactions, in the same way for all roles. `reply` encodes their replies.
 //!
@@ -36,6 +37,7 @@ use crate::read::Replica;
 use crate::room::Shortage;
 use crate::session::SessionTracker;
 
+mod batches;
 mod clients;
 mod closing;
 mod commit;

@@ -34,7 +34,7 @@ pub struct ClientRequests {
     pub writes: Vec<Option<DecodedWrite>>,
     /// When the requests were read from the socket.
     pub received: Millis,
-    /// The same moment in nanoseconds. Only statistics use it.
+    /// The same moment in nanoseconds.
     pub received_ns: u64,
 }
 
@@ -251,6 +251,7 @@ impl<C: Connection> Node<C> {
             client.queue.reserve(frames.len());
             is_served &= !client.is_cut_off;
         }
+        let len_before = self.common.history.log.len();
         for frame in frames.iter() {
             let kind = if is_served {
                 let requester = Requester {
@@ -287,6 +288,7 @@ impl<C: Connection> Node<C> {
             };
             self.common.clients.enqueue(key, queued);
         }
+        self.note_writes(*session, len_before, *received_ns);
         self.common.clients.note_ready(key, self.common.history.applied);
         Abandoned::default()
     }
@@ -379,9 +381,12 @@ impl<C: Connection> Node<C> {
             return;
         };
         let common = &mut self.common;
+        let len_before = common.history.log.len();
         if let Err(error) = deciding.learner_request(common, replica, learner, request, now) {
             deciding.refuse(common, request, error, now);
         }
+        let received_ns = deciding.leading.as_ref().map_or(0, |leading| leading.learner_heard_ns);
+        self.note_writes(request.session, len_before, received_ns);
     }
 
     /// Handles a closed connection. Drops the connection's queued requests, and returns their count and total length.

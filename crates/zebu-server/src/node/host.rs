@@ -145,6 +145,10 @@ impl Host for ServerHost {
         self.shared.clock.mono()
     }
 
+    fn mono_ns(&self) -> u64 {
+        self.shared.clock.ns()
+    }
+
     fn read<R>(&mut self, act: impl FnOnce(&Replica, &mut Replies) -> R) -> R {
         let replica = self.shared.replica.read();
         act(&replica, &mut self.replies)

@@ -73,12 +73,13 @@ pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
     let seat = Arc::new(Mutex::new(Seat {
         shared: shared.clone(),
         driver: Some(driver),
-        asleep_until: Millis(0),
+        asleep_until_ns: 0,
         has_failed: false,
     }));
     let watcher = watch_pauses(shared).inspect_err(|error| {
         tracing::warn!(target: LOG_TARGET, %error, "pauses of this process will not be logged: a thread cannot be started");
     });
+    sharpen_timeouts();
     let mut held = seat.lock();
     shared.queue.set_shortcut(Arc::downgrade(&seat) as Weak<dyn Shortcut>);
     // Ignore a `Stopped` error. Its cause has already been recorded, and the server has already stopped acknowledging
@@ -107,7 +108,7 @@ struct Seat<D> {
     /// The server logic that handles events. `None` once the node thread has taken ownership of it at shutdown.
     driver: Option<D>,
     /// The time at which the sleeping node thread will wake up if no event arrives.
-    asleep_until: Millis,
+    asleep_until_ns: u64,
     /// Set if another thread failed or panicked while handling an event on behalf of the sleeping node thread. Once
     /// this flag is set, no further events may be handled.
     has_failed: bool,
@@ -124,9 +125,8 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     let mut events = Vec::new();
     seat.driver().begin()?;
     while !handle_all(shared, seat.driver(), &mut events)? {
-        let deadline = seat.driver().deadline();
-        let wait = Duration::from_millis(deadline.since(shared.clock.mono()));
-        seat.asleep_until = deadline;
+        seat.asleep_until_ns = deadline_ns(seat.driver());
+        let wait = Duration::from_nanos(seat.asleep_until_ns.saturating_sub(shared.clock.ns()));
         MutexGuard::unlocked(seat, || shared.queue.take(&mut events, wait));
         if seat.has_failed {
             return Err(Stopped);
@@ -135,22 +135,39 @@ fn serve(shared: &Shared, seat: &mut MutexGuard<'_, Seat<impl Driver>>) -> Resul
     Ok(())
 }
 
+/// Returns the time by which [`Driver::turn`] must be called again, in nanoseconds.
+fn deadline_ns(driver: &impl Driver) -> u64 {
+    let timers_ns = driver.deadline().0.saturating_mul(1_000_000);
+    driver
+        .node()
+        .batch_deadline_ns()
+        .map_or(timers_ns, |at| at.min(timers_ns))
+}
+
+/// Makes the timeouts of the calling thread precise. By default, Linux lets them end 50 µs late, which is more than a
+/// batch may wait on a fast disk.
+fn sharpen_timeouts() {
+    // A refusal costs only those 50 µs, and only when an expected client stays away.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::thread::set_current_timer_slack(std::num::NonZeroU64::new(1000));
+}
+
 impl<D: Driver> Shortcut for Mutex<Seat<D>> {
     fn try_step(&self) -> bool {
         let Some(mut seat) = self.try_lock() else {
             return false;
         };
         // Work that a timer starts can take long, so it is left to the node thread.
-        let (shared, until) = (seat.shared.clone(), seat.asleep_until);
+        let (shared, until_ns) = (seat.shared.clone(), seat.asleep_until_ns);
         let mut events = Vec::new();
-        if seat.has_failed || until <= shared.clock.mono() || !shared.queue.take_for_sleeper(&mut events) {
+        if seat.has_failed || until_ns <= shared.clock.ns() || !shared.queue.take_for_sleeper(&mut events) {
             return false;
         }
         let _handling = activity::during(Activity::HandleEvents);
         // Set `has_failed` in advance, so that it stays set if `handle_all` panics.
         seat.has_failed = true;
         seat.has_failed = handle_all(&shared, seat.driver(), &mut events).is_err();
-        if seat.has_failed || seat.driver().deadline() < until {
+        if seat.has_failed || deadline_ns(seat.driver()) < until_ns {
             shared.queue.wake();
         }
         true
@@ -223,7 +240,11 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
         if driver.host().log.has_ended() {
             return Err(Stopped);
         }
-        shared.queue.take(&mut events, Duration::from_millis(100));
+        let wait = match driver.node().batch_deadline_ns() {
+            Some(at) => Duration::from_nanos(at.saturating_sub(shared.clock.ns())),
+            None => Duration::from_millis(100),
+        };
+        shared.queue.take(&mut events, wait);
         handle_all(shared, driver, &mut events)?;
     }
     Ok(())

@@ -79,10 +79,12 @@ impl Driver {
     }
 
     pub(crate) fn deadline(&self) -> Millis {
-        match self {
+        let timers = match self {
             Self::Member(member) => member.deadline(),
             Self::Standalone(server) => server.deadline(),
-        }
+        };
+        let batch = self.node().batch_deadline_ns().map(|at| Millis(at.div_ceil(1_000_000)));
+        batch.map_or(timers, |batch| batch.min(timers))
     }
 
     pub(crate) fn may_snapshot(&self) -> bool {

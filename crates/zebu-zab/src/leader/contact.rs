@@ -15,6 +15,12 @@ impl Leader {
         self.confirmed_at
     }
 
+    /// Returns the number of pings to which a learner still owes an answer.
+    #[must_use]
+    pub fn unanswered_pings(&self, id: LearnerId) -> usize {
+        self.learners.get(&id).map_or(0, |learner| learner.pings.len())
+    }
+
     /// Sends the next pings no later than `at`.
     pub(crate) fn ping_by(&mut self, at: Millis) {
         self.next_ping = self.next_ping.min(at);

@@ -1,0 +1,216 @@
+//! Compares each load on the model with and without waiting batches.
+
+mod model;
+
+use alloc::vec;
+
+use self::model::{Counts, Habit, MS, Server, US, compare};
+use super::*;
+
+const fn server(sync_ns: u64, link_ns: u64) -> Server {
+    Server { sync_ns, link_ns }
+}
+
+const fn waits(think_ns: u64) -> Habit {
+    Habit::Waits { depth: 1, think_ns }
+}
+
+const PROMPT: Habit = waits(100 * US);
+const ALONE: [Server; 1] = [server(2 * MS, 0)];
+const THREE: [Server; 3] = [server(2 * MS, 0), server(2 * MS, 150 * US), server(2 * MS, 200 * US)];
+
+/// Returns the writes with waiting batches, in percent of those without.
+fn gain([eager, patient]: &[Counts; 2]) -> u64 {
+    100 * patient.writes(..) / eager.writes(..)
+}
+
+/// Checks that in 19 of 20 cases all clients share one sync.
+fn assert_one_group(servers: &[Server], clients: usize) -> [Counts; 2] {
+    let counts = compare(servers, &vec![PROMPT; clients]);
+    let [eager, patient] = counts
+        .each_ref()
+        .map(|counts| 100 * counts.writes(..) / counts.syncs / clients as u64);
+    assert!(
+        eager <= 75 && patient >= 95,
+        "{clients} clients: {eager} and {patient} %"
+    );
+    counts
+}
+
+#[test]
+fn clients_that_wait_for_each_reply_share_one_sync() {
+    for (servers, clients, least) in [
+        (&ALONE[..], 8, 170),
+        (&ALONE, 32, 145),
+        (&THREE, 8, 140),
+        (&THREE, 32, 125),
+    ] {
+        assert!(gain(&assert_one_group(servers, clients)) >= least);
+    }
+    assert_one_group(&ALONE, 2);
+}
+
+#[test]
+fn leader_gathers_for_the_disks_of_its_quorum_whatever_its_own_disk_takes() {
+    for own_ns in [100 * US, 1500 * US, 3 * MS, 50 * MS] {
+        assert_one_group(&[server(own_ns, 0), THREE[1], THREE[2]], 8);
+    }
+    let fast = server(50 * US, 150 * US);
+    let [eager, patient] = compare(&[server(5 * MS, 0), fast, fast], &[PROMPT; 8]);
+    assert_eq!(patient, eager);
+}
+
+#[test]
+fn single_client_is_never_delayed() {
+    for servers in [&ALONE[..], &THREE] {
+        let [eager, patient] = compare(servers, &[PROMPT]);
+        assert_eq!((patient.waits, patient), (0, eager));
+    }
+}
+
+#[test]
+fn nobody_waits_for_clients_that_pipeline_or_come_back_late_or_never() {
+    let pipelines = |depth| Habit::Waits {
+        depth,
+        think_ns: 100 * US,
+    };
+    for servers in [&ALONE[..], &THREE] {
+        for habit in [pipelines(100), waits(5 * MS), Habit::Bursts(3), Habit::Visits(MS)] {
+            let [eager, patient] = compare(servers, &[habit; 8]);
+            assert_eq!((patient.waits, patient), (0, eager));
+        }
+    }
+}
+
+#[test]
+fn independent_arrivals_keep_their_median_and_their_tail() {
+    for servers in [&ALONE[..], &THREE] {
+        // Chance makes a client look prompt most often if its writes are about two syncs apart.
+        for mean_ns in [MS, 4 * MS, 16 * MS] {
+            let [eager, patient] = compare(servers, &[Habit::Arrives(mean_ns); 8]);
+            assert!(patient.waits * 200 < patient.writes(..), "{} waits", patient.waits);
+            for percent in [50, 99] {
+                let [eager, patient] = [&eager, &patient].map(|counts| counts.percentile(0, percent));
+                assert!(patient * 100 <= eager * 102, "p{percent}: {patient} and {eager} ns");
+            }
+        }
+    }
+}
+
+#[test]
+fn arrivals_beside_waiting_clients_lose_only_the_time_in_which_those_come_back() {
+    for servers in [&ALONE[..], &THREE] {
+        let counts = compare(servers, &[[PROMPT; 8], [Habit::Arrives(16 * MS); 8]].concat());
+        assert!(gain(&counts) >= 130);
+        for percent in [50, 99] {
+            let [eager, patient] = counts.each_ref().map(|counts| counts.percentile(8, percent));
+            assert!(patient <= eager + 750 * US, "p{percent}: {patient} and {eager} ns");
+        }
+    }
+}
+
+#[test]
+fn pipelining_clients_lose_little_to_a_client_that_waits() {
+    for servers in [&ALONE[..], &THREE] {
+        let pipelines = Habit::Waits {
+            depth: 100,
+            think_ns: 100 * US,
+        };
+        let [eager, patient] = compare(servers, &[PROMPT, pipelines, pipelines]);
+        let [eager, patient] = [eager.writes(1..), patient.writes(1..)];
+        assert!(patient * 100 >= eager * 98, "{patient} and {eager} writes");
+    }
+}
+
+#[test]
+fn slow_client_does_not_hold_up_prompt_ones() {
+    let [_, without] = compare(&ALONE, &[PROMPT; 8]);
+    let [_, with] = compare(&ALONE, &[&[PROMPT; 8][..], &[waits(1500 * US)]].concat());
+    assert!(with.writes(..8) * 100 >= without.writes(..) * 97);
+}
+
+#[test]
+fn no_load_of_waiting_clients_loses_more_than_a_twentieth() {
+    for sync_ns in [150 * US, 500 * US, 2 * MS] {
+        for link_ns in [None, Some(150 * US), Some(MS), Some(60 * MS)] {
+            let followers = link_ns.into_iter().flat_map(|link_ns| [server(sync_ns, link_ns); 2]);
+            let servers: vec::Vec<_> = [server(sync_ns, 0)].into_iter().chain(followers).collect();
+            for (clients, habit) in [
+                (3, PROMPT),
+                (8, PROMPT),
+                (8, waits(MS)),
+                (8, Habit::Bursts(6)),
+                (32, PROMPT),
+            ] {
+                let gain = gain(&compare(&servers, &vec![habit; clients]));
+                assert!(
+                    gain >= 95,
+                    "{gain} %: sync {sync_ns}, link {link_ns:?}, {clients} clients"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn clients_that_need_a_whole_sync_to_come_back_lose_little() {
+    for servers in [&ALONE[..], &THREE, &[ALONE[0], server(2 * MS, MS), server(2 * MS, MS)]] {
+        assert!(gain(&compare(servers, &[PROMPT; 128])) >= 95);
+    }
+}
+
+#[test]
+fn wait_is_bounded_on_a_very_slow_disk() {
+    let [_, patient] = compare(&[server(100 * MS, 0)], &[PROMPT, waits(3 * MS), waits(40 * MS)]);
+    assert!(
+        patient.waits > 0 && patient.longest_wait_ns <= SYNC_NS_MAX,
+        "{patient:?}"
+    );
+}
+
+/// Returns the state after session 1 has become expected, with syncs of 1 ms, and the time of its last commit.
+fn expecting_one() -> (Gathering, u64) {
+    let (mut gathering, mut now_ns) = (Gathering::new(Some(0)), 0);
+    for zxid in 1..=9 {
+        now_ns += 100 * US;
+        gathering.add(write_of(1, zxid, now_ns));
+        gathering.close(Zxid(zxid), now_ns);
+        now_ns += MS;
+        gathering.commit(Zxid(zxid), now_ns);
+    }
+    (gathering, now_ns)
+}
+
+const fn write_of(session: i64, zxid: i64, received_ns: u64) -> Writes {
+    Writes {
+        session: SessionId(session),
+        count: 1,
+        last: Zxid(zxid),
+        received_ns,
+    }
+}
+
+#[test]
+fn client_that_stays_away_is_waited_for_once_and_for_half_a_sync() {
+    let (mut gathering, now_ns) = expecting_one();
+    gathering.add(write_of(2, 10, now_ns));
+    gathering.decide(1, now_ns);
+    assert_eq!(gathering.until_ns(), Some(now_ns + MS / 2));
+    gathering.decide(1, now_ns + MS / 2);
+    assert_eq!(gathering.until_ns(), None);
+    gathering.close(Zxid(10), now_ns + MS / 2);
+    gathering.commit(Zxid(10), now_ns + 2 * MS);
+    gathering.add(write_of(2, 11, now_ns + 2 * MS));
+    gathering.decide(1, now_ns + 2 * MS);
+    assert_eq!(gathering.until_ns(), None);
+}
+
+#[test]
+fn transaction_of_the_server_itself_closes_the_batch() {
+    let (mut gathering, now_ns) = expecting_one();
+    gathering.add(write_of(2, 10, now_ns));
+    for (txns, waits) in [(1, true), (2, false)] {
+        gathering.decide(txns, now_ns);
+        assert_eq!(gathering.until_ns().is_some(), waits);
+    }
+}
