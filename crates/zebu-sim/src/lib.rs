@@ -98,6 +98,9 @@ pub struct Plan {
     pub has_leader_changes: bool,
     /// Whether each client always has writes in flight while there are faults.
     pub has_busy_clients: bool,
+    /// Whether busy clients send one write at a time, over a network that is faster than the disks. Batches then wait for
+    /// these clients.
+    pub has_prompt_clients: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -134,7 +137,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 35] = [
+    pub const ALL: [(&str, Self); 38] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -372,6 +375,26 @@ impl Plan {
                 ..Self::WRITING
             },
         ),
+        ("gathering", Self::GATHERING),
+        (
+            "gathering-changing",
+            Self {
+                observers: 1,
+                strangers: 1,
+                has_leader_changes: false,
+                change_ms_max: Some(700),
+                ..Self::GATHERING
+            },
+        ),
+        (
+            "gathering-alone",
+            Self {
+                is_standalone: true,
+                voters: 1,
+                has_leader_changes: false,
+                ..Self::GATHERING
+            },
+        ),
         ("damaged", Self::DAMAGED),
         (
             "damaged-of-five",
@@ -423,6 +446,14 @@ impl Plan {
         ..Self::HELD
     };
 
+    const GATHERING: Self = Self {
+        has_prompt_clients: true,
+        has_queues: true,
+        fault_ms_max: 1200,
+        request_ms_max: 200,
+        ..Self::WRITING
+    };
+
     const DAMAGED: Self = Self {
         has_damage: true,
         clients: 3,
@@ -460,6 +491,7 @@ impl Plan {
         has_lasting_faults: false,
         has_leader_changes: false,
         has_busy_clients: false,
+        has_prompt_clients: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -536,6 +568,8 @@ pub struct Report {
     pub repeated: u64,
     /// Number of steps that ran at once after an event of the disk or of another server.
     pub shortcuts: u64,
+    /// Number of steps after which the open batch waited for more writes.
+    pub open_batches: u64,
     /// Number of steps that left events of clients in the queue.
     pub portions: u64,
     /// Watch events.
@@ -579,6 +613,7 @@ impl Report {
         self.held += other.held;
         self.repeated += other.repeated;
         self.shortcuts += other.shortcuts;
+        self.open_batches += other.open_batches;
         self.portions += other.portions;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);

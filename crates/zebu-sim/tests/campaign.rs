@@ -194,6 +194,14 @@ fn invariants_hold_with_queues_and_shortcuts() {
 }
 
 #[test]
+fn invariants_hold_while_batches_wait_for_clients() {
+    for (name, seeds) in [("gathering", 20), ("gathering-changing", 15), ("gathering-alone", 15)] {
+        let total = campaign(name, seeds);
+        assert!(total.open_batches > seeds * 20, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_on_a_standalone_server() {
     let total = campaign("standalone", 60);
     for count in [

@@ -63,6 +63,8 @@ pub(crate) struct Conditions {
     pub(crate) is_healed: bool,
     /// How much longer the disk stays stalled, in milliseconds.
     pub(crate) stalled_ms: u64,
+    /// The time that each sync of the log takes before its random part, in milliseconds.
+    pub(crate) sync_ms: u64,
     /// The additional time of a write to an epoch file, in milliseconds. The server does nothing else meanwhile.
     pub(crate) epoch_ms: u64,
     /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
@@ -469,6 +471,7 @@ impl Host for Machine {
         let is_stalled = self.conditions.stalled_ms > 0;
         if !is_stalled && self.random.once_in(if self.is_standalone { 2 } else { 8 }) {
             let before_ms = self.busy_ms;
+            self.busy_ms += self.conditions.sync_ms;
             self.take_time(5);
             self.waited_ms += self.busy_ms - before_ms;
             return self.flush().map(Some);

@@ -242,7 +242,10 @@ impl World {
             .filter(|asked| matches!(asked.what, What::Write { .. }));
         if is_busy && writes.count() == 0 {
             let set = |path| Request::set(path, &self.random.next().to_be_bytes(), -1);
-            let requests = ["/", SHARED[number % SHARED.len()]].map(set).into();
+            let mut requests = Vec::from(["/", SHARED[number % SHARED.len()]].map(set));
+            if self.plan.has_prompt_clients {
+                requests.pop();
+            }
             self.ask(number, requests);
         }
     }

@@ -10,10 +10,15 @@ impl World {
     }
 
     pub(super) fn delay(&mut self) -> u64 {
-        if self.random.once_in(50) && !self.is_healed {
+        let (late_once_in, usual_ms_max) = if self.plan.has_prompt_clients {
+            (2000, 1)
+        } else {
+            (50, 8)
+        };
+        if self.random.once_in(late_once_in) && !self.is_healed {
             self.random.between(50, 800)
         } else {
-            self.random.between(1, 8)
+            self.random.between(1, usual_ms_max)
         }
     }
 

@@ -63,7 +63,8 @@ impl World {
     /// Returns how many milliseconds from now a message will arrive: `ms` plus a random network delay, extended if
     /// necessary to keep messages in order. `end` is 0 if the receiver is the server, or 1 if it is the client.
     fn arrival(&mut self, conn: ConnId, end: usize, ms: u64) -> Option<u64> {
-        let at = self.now + ms + self.random.between(1, 6);
+        let delay_ms_max = if self.plan.has_prompt_clients { 1 } else { 6 };
+        let at = self.now + ms + self.random.between(1, delay_ms_max);
         let line = self.lines.get_mut(&conn)?;
         line.last[end] = at.max(line.last[end]);
         Some(line.last[end] - self.now)

@@ -51,6 +51,7 @@ impl World {
             now: self.now_at(index),
             is_healed: self.is_healed,
             stalled_ms: self.stalled_ms(index),
+            sync_ms: self.sync_ms(),
             epoch_ms: self.impaired.epoch_ms(index, self.now),
             has_room: self.servers[index].low_until <= self.now,
             is_exhausted: self.servers[index].exhausted_until > self.now,
@@ -58,6 +59,11 @@ impl World {
             wants_txn: !self.is_healed && self.servers[index].low_until > self.now && self.acts.is_multiple_of(64),
             crash_in: self.crash_in,
         }
+    }
+
+    /// The time that each sync of the log takes, before its random part.
+    const fn sync_ms(&self) -> u64 {
+        if self.plan.has_prompt_clients { 10 } else { 0 }
     }
 
     /// The additional time of a write to the log that begins now.
@@ -85,6 +91,8 @@ impl World {
             self.call(side, |driver, machine| room::give_up(driver.member_mut(), machine))?;
         }
         self.call(side, Driver::turn)?;
+        let waits = |process: &mut Process| process.driver.node().batch_deadline_ns().is_some();
+        self.report.open_batches += u64::from(self.process_of(side).is_some_and(waits));
         self.check_hold_is_bounded(side)?;
         self.schedule_wake(side)?;
         self.end_if_finished(side);
@@ -217,7 +225,7 @@ impl World {
             } => self.connect(side, ms + delay_ms, connection, routes),
             Step::EndLinks => self.close_all(side, ms),
             Step::Log => {
-                let delay = ms.max(self.stalled_ms(index)) + self.random.between(1, 15);
+                let delay = ms.max(self.stalled_ms(index)) + self.sync_ms() + self.random.between(1, 15);
                 self.at(delay, Event::Flush(side));
             }
             Step::ProbeDisk => {
