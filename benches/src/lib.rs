@@ -1,10 +1,12 @@
 //! What `cargo xtask bench` needs besides the load generator, `zebu-load`.
 //!
 //! [`fill`] creates a tree of a given size, and [`probe`] waits for a server to start. [`bystander`] and [`observers`]
-//! show whether some clients or servers hold up the others. [`stand_in`] shows the most that any server could reach.
+//! show whether some clients or servers hold up the others. [`stand_in`] shows the most that any server could reach,
+//! and [`floor`] the most that a durable one could.
 
 pub mod bystander;
 pub mod fill;
+pub mod floor;
 pub mod observers;
 pub mod probe;
 pub mod stand_in;

@@ -11,9 +11,10 @@ use clap::{Args, Parser, Subcommand};
 
 use zebu_bench::bystander::{self, Work};
 use zebu_bench::fill::Tree;
+use zebu_bench::floor::{Floor, Temper};
 use zebu_bench::observers::Observers;
 use zebu_bench::{probe, stand_in};
-use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome};
+use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome, Spacing};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -40,6 +41,14 @@ enum Command {
     Load(LoadArgs),
     /// Answer requests at once, on a free port of the loopback address. Prints the address, and runs until killed.
     StandIn,
+    /// Like stand-in, but make all requests durable before answering them.
+    Floor {
+        /// The log file to create.
+        file: PathBuf,
+        /// Begin a sync only when the clients of the sync before are back.
+        #[arg(long)]
+        patient: bool,
+    },
     /// Create a tree of parents and children with multis.
     Fill(TreeArgs),
     /// Read back every znode of a tree that `fill` made with the same options.
@@ -72,6 +81,9 @@ struct LoadArgs {
     /// Operations per second of all connections together. Latencies count from the time at which a request was due.
     #[arg(long)]
     rate: Option<f64>,
+    /// Send the requests of --rate at independent, random times instead of equal intervals.
+    #[arg(long, requires = "rate")]
+    random_times: bool,
     /// Number of threads of the generator.
     #[arg(long, default_value_t = 1)]
     threads: usize,
@@ -184,9 +196,12 @@ fn run(command: Command) -> Result<serde_json::Value, Box<dyn Error>> {
     match command {
         Command::Load(args) => Ok(serde_json::json!(args.run()?)),
         Command::StandIn => {
-            let listener = TcpListener::bind("127.0.0.1:0")?;
-            writeln!(io::stdout(), "{}", serde_json::json!(listener.local_addr()?))?;
-            stand_in::serve(&listener)?;
+            stand_in::serve(&listen()?)?;
+            Ok(serde_json::Value::Null)
+        }
+        Command::Floor { file, patient } => {
+            let floor = Floor::create(&file).map_err(|error| format!("cannot create {}: {error}", file.display()))?;
+            floor.serve(&listen()?, if patient { Temper::Patient } else { Temper::Plain })?;
             Ok(serde_json::Value::Null)
         }
         Command::Fill(args) => Ok(serde_json::json!(args.tree().make(args.server)?)),
@@ -207,6 +222,13 @@ fn run(command: Command) -> Result<serde_json::Value, Box<dyn Error>> {
     }
 }
 
+/// Opens a free port of the loopback address, and prints the address.
+fn listen() -> io::Result<TcpListener> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    writeln!(io::stdout(), "{}", serde_json::json!(listener.local_addr()?))?;
+    Ok(listener)
+}
+
 impl LoadArgs {
     fn run(&self) -> Result<Outcome, Box<dyn Error>> {
         let tls = |authorities| zebu_bench::tls(authorities, self.tls_client.as_deref());
@@ -220,6 +242,11 @@ impl LoadArgs {
             connections: self.connections,
             outstanding: self.outstanding,
             rate: self.rate,
+            spacing: if self.random_times {
+                Spacing::Random
+            } else {
+                Spacing::Even
+            },
             threads: self.threads,
             keys: Keys::new(self.keys, self.data_bytes)?,
             extent: Extent {

@@ -12,14 +12,14 @@ use mio::unix::SourceFd;
 use mio::{Events, Interest, Poll, Token};
 use zebu_load::wire::{self, LENGTH_BYTES, STAT_BYTES};
 
-const READ_BYTES: usize = 128 << 10;
+pub(crate) const READ_BYTES: usize = 128 << 10;
 
 /// The length of the data that was set last, which all reads return.
 static DATA_BYTES: AtomicUsize = AtomicUsize::new(0);
 static LAST_SESSION: AtomicI64 = AtomicI64::new(0);
 
 /// A client's connection.
-struct Client {
+pub(crate) struct Client {
     socket: TcpStream,
     has_session: bool,
     unhandled: Vec<u8>,
@@ -69,7 +69,7 @@ fn work(mut poll: Poll, sockets: &Receiver<TcpStream>) {
 }
 
 impl Client {
-    const fn new(socket: TcpStream) -> Self {
+    pub(crate) const fn new(socket: TcpStream) -> Self {
         Self {
             socket,
             has_session: false,
@@ -79,6 +79,18 @@ impl Client {
 
     /// Answers the requests that have arrived.
     fn answer(&mut self, input: &mut [u8], output: &mut Vec<u8>) -> io::Result<()> {
+        output.clear();
+        self.receive(input, output, |_| {})?;
+        self.send(output)
+    }
+
+    /// Passes each request that has arrived to `each`, and appends its reply to `output`.
+    pub(crate) fn receive(
+        &mut self,
+        input: &mut [u8],
+        output: &mut Vec<u8>,
+        mut each: impl FnMut(&[u8]),
+    ) -> io::Result<()> {
         let mut received = input.len();
         while received == input.len() {
             received = match self.socket.read(input) {
@@ -87,9 +99,9 @@ impl Client {
             };
             self.unhandled.extend_from_slice(&input[..received]);
         }
-        output.clear();
         let mut rest = &self.unhandled[..];
         while let Some((request, after)) = buffer(rest) {
+            each(request);
             let start = output.len();
             output.extend_from_slice(&[0; LENGTH_BYTES]);
             match std::mem::replace(&mut self.has_session, true) {
@@ -101,7 +113,11 @@ impl Client {
             rest = after;
         }
         self.unhandled.drain(..self.unhandled.len() - rest.len());
-        let mut unsent = &output[..];
+        Ok(())
+    }
+
+    /// Sends replies.
+    pub(crate) fn send(&mut self, mut unsent: &[u8]) -> io::Result<()> {
         while !unsent.is_empty() {
             match self.socket.write(unsent) {
                 // The generator always reads its replies, so this wait is short.

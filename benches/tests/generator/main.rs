@@ -17,8 +17,9 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::server::WebPkiClientVerifier;
 use rustls::{RootCertStore, ServerConfig};
 use zebu_bench::fill::Tree;
+use zebu_bench::floor::{Floor, Temper};
 use zebu_bench::{connector, probe, stand_in};
-use zebu_load::{BenchError, Control, Extent, Keys, Load, Outcome};
+use zebu_load::{BenchError, Control, Extent, Keys, Load, Outcome, Spacing};
 use zebu_tls::TlsContext;
 
 use mock_server::{Fault, MockServer};
@@ -47,6 +48,7 @@ fn of(server: SocketAddr, op: &str, extent: Extent) -> Load {
         connections: 3,
         outstanding: 20,
         rate: None,
+        spacing: Spacing::Even,
         threads: 2,
         kind: op.parse().unwrap(),
         keys: Keys::new(10, 50).unwrap(),
@@ -241,5 +243,19 @@ fn the_stand_in_answers_every_pipelined_load() {
     std::thread::spawn(move || stand_in::serve(&listener));
     for op in ["get", "set", "create", "multi", "mixed"] {
         assert_eq!(run(&of(address, op, ops(1000))).unwrap().ops, 1000, "{op}");
+    }
+}
+
+#[test]
+fn floor_has_written_every_request_that_it_has_answered() {
+    for temper in [Temper::Plain, Temper::Patient] {
+        let folder = tempfile::tempdir().unwrap();
+        let file = folder.path().join("log");
+        let (floor, listener) = (Floor::create(&file).unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+        let address = listener.local_addr().unwrap();
+        std::thread::spawn(move || floor.serve(&listener, temper));
+        assert_eq!(run(&of(address, "create", ops(200))).unwrap().ops, 200);
+        let log = &fs::read(&file).unwrap()[..100_000];
+        assert_eq!(log.windows(6).filter(|name| name == b"/node-").count(), 200);
     }
 }

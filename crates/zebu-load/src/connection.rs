@@ -2,10 +2,13 @@
 
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Write as _};
+use std::time::Duration;
+
+use fastrand::Rng;
 
 use crate::BenchError;
 use crate::channel::ReadBuffers;
-use crate::run::Meter;
+use crate::run::{Meter, nanos};
 use crate::session::Session;
 use crate::wire::{self, ReplyError, Shape};
 use crate::workload::Requests;
@@ -36,12 +39,26 @@ struct InFlight {
 
 /// A fixed schedule for sending requests. Latency is measured from a request's scheduled time, even if the request is
 /// sent late, so a server pause shows up in the latency of every request it delays.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     /// Scheduled time of the next request, in nanoseconds since the start of the run.
     pub(crate) next: u64,
-    /// Time between two requests in nanoseconds.
+    /// Mean time between two requests in nanoseconds.
     pub(crate) interval: u64,
+    /// The source of the intervals, unless they are equal.
+    pub(crate) random: Option<Rng>,
+}
+
+impl Schedule {
+    /// Returns the scheduled time of the next request, and schedules the one after it.
+    fn advance(&mut self) -> u64 {
+        let interval = self.random.as_mut().map_or(self.interval, |random| {
+            // The intervals between independent events have an exponential distribution.
+            nanos(Duration::from_nanos(self.interval).mul_f64((1.0 - random.f64()).ln().abs()))
+        });
+        self.next += interval;
+        self.next - interval
+    }
 }
 
 impl Connection {
@@ -79,7 +96,10 @@ impl Connection {
     /// now.
     pub(crate) fn due(&self) -> Option<u64> {
         let can_send = self.in_flight.len() < self.outstanding && self.budget > 0;
-        self.schedule.filter(|_| can_send).map(|schedule| schedule.next)
+        self.schedule
+            .as_ref()
+            .filter(|_| can_send)
+            .map(|schedule| schedule.next)
     }
 
     /// Creates all requests that are due, up to the limit on outstanding requests, and writes as many as the socket
@@ -93,10 +113,7 @@ impl Connection {
             let sent = match &mut self.schedule {
                 None => now,
                 Some(schedule) if schedule.next > now => break,
-                Some(schedule) => {
-                    schedule.next += schedule.interval;
-                    schedule.next - schedule.interval
-                }
+                Some(schedule) => schedule.advance(),
             };
             let xid = self.session.next_xid();
             let shape = self.requests.push(&mut self.out, xid);
@@ -133,6 +150,9 @@ impl Connection {
             // Read the clock once for all replies that arrive together.
             let mut now = None;
             let has_more = channel.receive(buffers, |payload| {
+                if wire::reply_header(payload).0 == wire::XID_EVENT {
+                    return Ok(());
+                }
                 let Some(request) = self.in_flight.pop_front() else {
                     let (got, _) = wire::reply_header(payload);
                     return Err(ReplyError::Xid { expected: 0, got }.into());
@@ -146,5 +166,24 @@ impl Connection {
                 return Ok(before - self.in_flight.len());
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn random_intervals_keep_the_rate_and_are_exponential() {
+        let mut schedule = Schedule {
+            next: 0,
+            interval: 1000,
+            random: Some(Rng::with_seed(1)),
+        };
+        let times = Vec::from_iter((0..=10_000).map(|_| schedule.advance()));
+        assert!((9_700_000..10_300_000).contains(&times[10_000]), "{}", times[10_000]);
+        // The share of intervals above the mean is 1/e.
+        let long = times.windows(2).filter(|pair| pair[1] - pair[0] > 1000).count();
+        assert!((3500..3850).contains(&long), "{long}");
     }
 }

@@ -16,6 +16,7 @@ mod arrivals;
 mod connection;
 mod cpu;
 mod error;
+mod inserts;
 mod load;
 mod lock;
 mod pipelines;
@@ -25,6 +26,6 @@ mod workload;
 
 pub use area::Area;
 pub use error::BenchError;
-pub use load::{Extent, Latency, Load, Outcome};
+pub use load::{Extent, Latency, Load, Outcome, Spacing};
 pub use run::{Control, joined};
 pub use workload::{Keys, Kind};

@@ -10,7 +10,7 @@ use zebu_client::Connector;
 use crate::run::{Control, Measured, joined, spawn};
 use crate::session::Session;
 use crate::workload::{Keys, Kind, LOCK, created_parent};
-use crate::{BenchError, arrivals, lock, pipelines, watchers};
+use crate::{BenchError, arrivals, inserts, lock, pipelines, watchers};
 
 /// Number of threads that open and close the sessions of a run. One by one, the first sessions could expire before the
 /// last are open.
@@ -40,12 +40,23 @@ pub struct Load {
     /// Target operations per second across all connections, if [`Kind::is_pipelined`]. `None` means as fast as the
     /// server can process them.
     pub rate: Option<f64>,
+    /// When the requests of a run with a `rate` are due.
+    pub spacing: Spacing,
     /// Number of threads that share the connections, if [`Kind::is_pipelined`].
     pub threads: usize,
     /// The znodes to read and write.
     pub keys: Keys,
     /// Length of the run.
     pub extent: Extent,
+}
+
+/// How the requests of a run with a rate are spread over time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Spacing {
+    /// At equal intervals.
+    Even,
+    /// Independently of each other (a Poisson process). The times are the same in every run.
+    Random,
 }
 
 /// Length of a run. It ends when the time is over or the operations are used up.
@@ -120,7 +131,7 @@ impl Load {
             Kind::Sessions => arrivals::measure(self, control),
             Kind::Lock => lock::measure(self, control, self.open_all(control)?),
             Kind::Watch => watchers::measure(self, control, self.open_all(control)?),
-            Kind::Get | Kind::Set | Kind::Create | Kind::Multi | Kind::Mixed(_) => {
+            Kind::Get | Kind::Set | Kind::Create | Kind::Multi | Kind::Mixed(_) | Kind::Inserts => {
                 pipelines::measure(self, control, self.open_all(control)?)
             }
         };
@@ -161,6 +172,10 @@ impl Load {
         session.ensure(&self.root, b"")?;
         match self.kind {
             Kind::Get | Kind::Set | Kind::Multi | Kind::Mixed(_) => self.keys.prepare(&self.root, session, control),
+            Kind::Inserts => {
+                self.keys.prepare(&self.root, session, control)?;
+                session.ensure(&format!("{}/{}", self.root, inserts::LOG), b"")
+            }
             Kind::Lock => session.ensure(&format!("{}/{LOCK}", self.root), b""),
             Kind::Create | Kind::Sessions | Kind::Watch => Ok(()),
         }
@@ -177,6 +192,7 @@ impl Load {
             let mut session = Session::open(&self.connector, index)?;
             match self.kind {
                 Kind::Create => session.ensure(&created_parent(&self.root, &session), b"")?,
+                Kind::Inserts => inserts::begin(&self.root, &mut session)?,
                 // Only a local session is opened without a transaction, which would follow those of the keys.
                 _ if self.connector.config.servers.len() > 1 => session.sync()?,
                 _ => {}

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::thread;
 use std::time::Duration;
 
+use fastrand::Rng;
 use mio::event::Event;
 use mio::{Events, Interest, Poll};
 
@@ -14,7 +15,7 @@ use crate::load::close_all;
 use crate::run::{self, Control, Measured, Meter, nanos};
 use crate::session::{STALL, Session};
 use crate::workload::Requests;
-use crate::{BenchError, Load};
+use crate::{BenchError, Load, Spacing};
 
 /// With at least this many requests outstanding, a thread pauses before reading so that replies can accumulate.
 ///
@@ -40,7 +41,10 @@ pub(crate) fn measure(load: &Load, control: &Control, sessions: Vec<Session>) ->
     let mut groups: Vec<Vec<Connection>> = (0..load.threads).map(|_| Vec::new()).collect();
     for (index, session) in sessions.into_iter().enumerate() {
         let schedule = schedule(load, index);
-        if schedule.is_some_and(|schedule| schedule.interval > nanos(session.timeout / 3)) {
+        if schedule
+            .as_ref()
+            .is_some_and(|schedule| schedule.interval > nanos(session.timeout / 3))
+        {
             let text = "at this rate, sessions would expire between their requests; use fewer connections";
             return Err(BenchError::Parameters(text.to_owned()));
         }
@@ -67,6 +71,7 @@ fn schedule(load: &Load, connection: usize) -> Option<Schedule> {
     Some(Schedule {
         next: of_all(connection),
         interval: of_all(load.connections).max(1),
+        random: (load.spacing == Spacing::Random).then(|| Rng::with_seed(connection as u64)),
     })
 }
 
@@ -129,7 +134,9 @@ pub(crate) fn wait(poll: &mut Poll, events: &mut Events, pause: Option<Duration>
     if let Some(short) = short {
         thread::sleep(short.min(SCHEDULE_PAUSE_MAX));
     }
-    let pause = short.map_or(pause, |_| Some(Duration::ZERO));
+    // The poller rounds up, which would make the request late.
+    let early = pause.map(|pause| pause.saturating_sub(Duration::from_millis(1)));
+    let pause = short.map_or(early, |_| Some(Duration::ZERO));
     match poll.poll(events, Some(pause.unwrap_or(STALL))) {
         Err(error) if error.kind() == ErrorKind::Interrupted => Ok(()),
         Err(error) => Err(BenchError::Setup(error)),

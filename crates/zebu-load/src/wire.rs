@@ -236,15 +236,29 @@ impl Template {
 
     /// Creates a template for a multi of `count` requests like that of [`Template::set`].
     pub fn sets(count: usize, prefix: &str, number_digits: usize, data: &[u8]) -> Self {
+        Self::multi(&vec![(OP_SET_DATA, prefix); count], number_digits, data)
+    }
+
+    /// Creates a template for a request without a number.
+    pub(crate) fn fixed(frame: Frame) -> Self {
+        Self {
+            bytes: frame.finish(),
+            numbers_at: Vec::new(),
+            number_digits: 0,
+        }
+    }
+
+    /// Creates a template for a multi. Each element is a create, a delete or a set, with the prefix of its path.
+    pub(crate) fn multi(elements: &[(i32, &str)], number_digits: usize, data: &[u8]) -> Self {
         let (mut frame, mut numbers_at) = (Frame::request(0, OP_MULTI), Vec::new());
-        let path = numbered(prefix, 0, number_digits);
-        for _ in 0..count {
+        for (op, prefix) in elements {
             numbers_at.push(frame.len() + MULTI_HEADER_BYTES + LENGTH_BYTES + prefix.len());
-            frame = frame
-                .multi_element(OP_SET_DATA)
-                .buffer(path.as_bytes())
-                .buffer(data)
-                .int(-1);
+            let (element, path) = (frame.multi_element(*op), numbered(prefix, 0, number_digits));
+            frame = match *op {
+                OP_CREATE => element.create_body(&path, data),
+                OP_DELETE => element.buffer(path.as_bytes()).int(-1),
+                _ => element.buffer(path.as_bytes()).buffer(data).int(-1),
+            };
         }
         Self {
             bytes: frame.multi_end().finish(),
@@ -312,7 +326,7 @@ pub enum Shape {
     Stat,
     /// CreateResponse: a path of this length.
     Path(usize),
-    /// MultiResponse in which every operation has this type, and has succeeded.
+    /// MultiResponse whose first operation has this type, and that has succeeded.
     Multi(i32),
     /// Any body.
     Any,

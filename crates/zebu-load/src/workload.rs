@@ -4,6 +4,7 @@ use std::fmt;
 
 use fastrand::Rng;
 
+use crate::inserts::{self, Inserts};
 use crate::session::Session;
 use crate::wire::{self, Shape, Template};
 use crate::{BenchError, Control, Load};
@@ -17,7 +18,7 @@ pub(crate) const NODE: &str = "node-";
 /// Name of the lock.
 pub(crate) const LOCK: &str = "lock";
 /// Number of digits in a key's number.
-const KEY_DIGITS: usize = 8;
+pub(crate) const KEY_DIGITS: usize = 8;
 /// Number of digits in the suffix of a sequential znode. Created znodes mimic it.
 pub(crate) const NUMBER_DIGITS: usize = 10;
 /// Number of outstanding requests while keys are created.
@@ -43,6 +44,8 @@ pub enum Kind {
     Multi,
     /// A get with this probability, and a set otherwise.
     Mixed(f64),
+    /// In turn, a `multi` of five that adds an entry to a shared log, and a list of that log with a watch.
+    Inserts,
     /// Taking and releasing one lock.
     Lock,
     /// Connecting, opening a session, and closing it.
@@ -52,12 +55,13 @@ pub enum Kind {
 }
 
 impl Kind {
-    const NAMES: [(&str, Self); 8] = [
+    const NAMES: [(&str, Self); 9] = [
         ("get", Self::Get),
         ("set", Self::Set),
         ("create", Self::Create),
         ("multi", Self::Multi),
         ("mixed", Self::Mixed(READ_SHARE)),
+        ("inserts", Self::Inserts),
         ("lock", Self::Lock),
         ("sessions", Self::Sessions),
         ("watch", Self::Watch),
@@ -73,6 +77,7 @@ impl Kind {
         match self {
             Self::Get | Self::Set | Self::Create | Self::Mixed(_) => 1,
             Self::Multi => MULTI_OPS,
+            Self::Inserts => inserts::SETS + 1,
             Self::Lock | Self::Sessions | Self::Watch => 0,
         }
     }
@@ -97,9 +102,9 @@ impl std::str::FromStr for Kind {
         }
         match text.strip_prefix("mixed:").map(str::parse::<f64>) {
             Some(Ok(share)) if (0.0..=1.0).contains(&share) => Ok(Self::Mixed(share)),
-            _ => {
-                Err("expected get, set, create, multi, mixed, mixed:SHARE (of reads, 0 to 1), lock, sessions or watch")
-            }
+            _ => Err(
+                "expected get, set, create, multi, mixed, mixed:SHARE (of reads, 0 to 1), inserts, lock, sessions or watch",
+            ),
         }
     }
 }
@@ -165,6 +170,8 @@ pub(crate) struct Requests {
     write: (Template, Shape),
     /// The number of znodes created so far. `None` if the writes change keys.
     created: Option<u64>,
+    /// Makes all requests instead of `read` and `write`, in the load of that name.
+    inserts: Option<Inserts>,
     random: Rng,
 }
 
@@ -195,12 +202,16 @@ impl Requests {
             read: (read_share, Template::get(&key, KEY_DIGITS), Shape::Data(data.len())),
             write,
             created: (load.kind == Kind::Create).then_some(0),
+            inserts: (load.kind == Kind::Inserts).then(|| Inserts::new(load, session, data)),
             random: Rng::with_seed(session.id.unsigned_abs()),
         }
     }
 
     /// Appends the next request to `out`, and returns the expected format of its reply.
     pub(crate) fn push(&mut self, out: &mut Vec<u8>, xid: i32) -> Shape {
+        if let Some(inserts) = &mut self.inserts {
+            return inserts.push(out, xid, self.keys, &mut self.random);
+        }
         let (template, shape) = match self.random.f64() < self.read.0 {
             true => (&self.read.1, self.read.2),
             false => (&self.write.0, self.write.1),
@@ -225,6 +236,7 @@ mod tests {
             "create",
             "multi",
             "mixed:0.9",
+            "inserts",
             "lock",
             "sessions",
             "watch",

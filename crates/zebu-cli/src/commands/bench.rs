@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use indicatif::{HumanCount, ProgressStyle};
 use zebu_client::{ClientError, Connector, Loss};
-use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome, joined};
+use zebu_load::{Area, BenchError, Control, Extent, Keys, Kind, Load, Outcome, Spacing, joined};
 use zebu_proto::ErrorCode;
 
 use crate::common::exit_codes::{self, Failure, INVALID_ARGUMENTS};
@@ -46,6 +46,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
   create       create a new node
   multi        set ten random keys in one request
   mixed        nine reads for one write; mixed:0.5 sets another share of reads
+  inserts      like ClickHouse: in turn, a multi of five and a list with a watch
   lock         all connections compete for one lock; the latency is the wait for it
   sessions     connect, open a session and close it
   watch        all connections watch one node; the latency lasts from a change until the last of them knows
@@ -164,6 +165,7 @@ impl Bench {
             connections: self.connections,
             outstanding: self.in_flight,
             rate: self.rate,
+            spacing: Spacing::Even,
             threads: self.threads,
             keys,
             extent: Extent {
