@@ -131,26 +131,37 @@ pub(super) fn compare(
     workloads: &[Workload],
     results: &mut Results,
 ) -> Result<()> {
-    let setup = Setup {
-        environment: environment.to_vec(),
-        ..setup(bench)
-    };
-    let (mut baseline, _) = start_with(bench, Seat::Baseline, &setup)?;
-    let (mut contender, _) = start_with(bench, Seat::Contender, &setup)?;
-    let targets = [&baseline, &contender].map(|ensemble| Target {
-        addresses: ensemble.members().iter().map(Member::client).collect(),
-        pids: pids(ensemble),
-    });
+    let (mut baseline, of_baseline) = start_for_load(bench, Seat::Baseline, environment)?;
+    let (mut contender, of_contender) = start_for_load(bench, Seat::Contender, environment)?;
+    let targets = [of_baseline, of_contender];
     let pair = Pair {
         bench,
         generator: &bench.generator,
         setting,
         targets,
-        stand_in: None,
+        ceilings: None,
     };
     pair.compare(workloads, results)?;
     baseline.stop(STOPS_WITHIN)?;
     contender.stop(STOPS_WITHIN)
+}
+
+/// Starts an ensemble whose servers get these environment variables. Its target spreads clients over all servers.
+pub(super) fn start_for_load(
+    bench: &Bench,
+    seat: Seat,
+    environment: &[(String, String)],
+) -> Result<(Ensemble, Target)> {
+    let setup = Setup {
+        environment: environment.to_vec(),
+        ..setup(bench)
+    };
+    let (ensemble, _) = start_with(bench, seat, &setup)?;
+    let target = Target {
+        addresses: ensemble.members().iter().map(Member::client).collect(),
+        pids: pids(&ensemble),
+    };
+    Ok((ensemble, target))
 }
 
 /// Background writes per second while a follower is synchronizing. The writes are sent in batches.

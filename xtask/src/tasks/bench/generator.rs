@@ -64,7 +64,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// A process that answers every request at once. Dropping this value ends it.
+/// The stand-in or the floor: a process that answers requests without carrying them out. Dropping this value ends it.
 #[derive(Debug)]
 pub struct StandIn {
     child: Child,
@@ -72,7 +72,7 @@ pub struct StandIn {
 }
 
 impl StandIn {
-    /// Returns the target for [`Generator::ceiling`].
+    /// Returns the target for [`Generator::load_and_keep`].
     pub fn target(&self) -> Target {
         Target::one(self.address, self.child.id())
     }
@@ -140,8 +140,21 @@ impl Generator {
     /// # Errors
     /// When it cannot be started.
     pub fn stand_in(&self) -> Result<StandIn> {
+        Self::serve(Command::new(&self.binary).arg("stand-in"))
+    }
+
+    /// Starts the floor, with its log in the new file `file` and with these environment variables.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn floor(&self, file: &Path, is_patient: bool, environment: &[(String, String)]) -> Result<StandIn> {
         let mut command = Command::new(&self.binary);
-        command.arg("stand-in").stdin(Stdio::null()).stdout(Stdio::piped());
+        command.arg("floor").arg(file).args(is_patient.then_some("--patient"));
+        Self::serve(command.envs(environment.iter().cloned()))
+    }
+
+    fn serve(command: &mut Command) -> Result<StandIn> {
+        command.stdin(Stdio::null()).stdout(Stdio::piped());
         let mut child = command.spawn().context("cannot start the stand-in")?;
         let mut line = String::new();
         BufReader::new(child.stdout.take().context("the stand-in has no output")?).read_line(&mut line)?;
@@ -149,17 +162,26 @@ impl Generator {
         Ok(StandIn { child, address })
     }
 
-    /// Runs one workload against the stand-in, which has no nodes to remove afterwards.
+    /// Like [`Generator::load`], but leaves the nodes in place. The stand-in and the floor have none to remove.
     ///
     /// # Errors
     /// See [`Generator::load`].
-    pub fn ceiling(&self, workload: &Workload, stand_in: &Target, seconds: f64) -> Result<Outcome> {
-        run(self.workload(workload, stand_in, 0.1, seconds).arg("--keep"))
+    pub fn load_and_keep(
+        &self,
+        workload: &Workload,
+        target: &Target,
+        warm_up_seconds: f64,
+        seconds: f64,
+    ) -> Result<Outcome> {
+        run(self.workload(workload, target, warm_up_seconds, seconds).arg("--keep"))
     }
 
     fn workload(&self, workload: &Workload, target: &Target, warm_up_seconds: f64, seconds: f64) -> Command {
         let mut command = self.timed(target, warm_up_seconds, seconds);
         command.args(["--op", workload.op]);
+        if let Some(rate) = workload.rate {
+            command.args(["--random-times", "--rate", &rate.to_string()]);
+        }
         for (option, value) in [
             ("--data-bytes", workload.data_bytes),
             ("--connections", workload.connections),

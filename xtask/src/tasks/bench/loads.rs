@@ -15,6 +15,8 @@ pub struct Workload {
     pub connections: u32,
     /// Number of outstanding requests per connection.
     pub outstanding: u32,
+    /// If set, so many requests are due each second, at random times. `outstanding` is then only a limit.
+    pub rate: Option<u32>,
 }
 
 impl Workload {
@@ -25,10 +27,12 @@ impl Workload {
             data_bytes,
             connections: 1,
             outstanding: 1,
+            rate: None,
         }
     }
 
-    const fn with(self, connections: u32, outstanding: u32) -> Self {
+    /// Returns this load for other numbers of connections and outstanding requests.
+    pub const fn with(self, connections: u32, outstanding: u32) -> Self {
         Self {
             connections,
             outstanding,
@@ -36,36 +40,57 @@ impl Workload {
         }
     }
 
-    /// Returns whether the stand-in can serve this load. It keeps neither nodes nor watches.
+    /// Returns whether the stand-in or the floor can show a ceiling for this load. They keep neither nodes nor watches.
     pub fn has_ceiling(&self) -> bool {
-        ![LOCK.op, WATCHERS.op].contains(&self.op)
+        ![LOCK.op, WATCHERS.op, INSERTS.op].contains(&self.op) && self.rate.is_none()
+    }
+
+    /// Returns whether each request must be made durable, so that the floor is the ceiling.
+    pub fn only_writes(&self) -> bool {
+        [SET.op, CREATE.op, MULTI.op, SESSIONS.op].contains(&self.op)
     }
 }
 
 impl fmt::Display for Workload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}, {} x {}", self.label, self.connections, self.outstanding)
+        match self.rate {
+            Some(rate) => write!(f, "{}, {rate} arrivals a second", self.label),
+            None => write!(f, "{}, {} x {}", self.label, self.connections, self.outstanding),
+        }
     }
 }
 
 const GET: Workload = Workload::of("get 1 KB", "get", 1024);
-const SET: Workload = Workload::of("set 100 B", "set", 100);
+/// One client that sets a node and waits for the reply.
+pub const SET: Workload = Workload::of("set 100 B", "set", 100);
 const CREATE: Workload = Workload::of("create 100 B", "create", 100);
 const MULTI: Workload = Workload::of("multi of ten", "multi", 100);
 const MIXED: Workload = Workload::of("90 % reads", "mixed", 100);
 const LOCK: Workload = Workload::of("one lock", "lock", 0).with(32, 1);
 const WATCHERS: Workload = Workload::of("last watcher", "watch", 0).with(10_000, 1);
 
+/// Clients like the replicas of a table in ClickHouse.
+pub const INSERTS: Workload = Workload::of("multi of five and list", "inserts", 100).with(32, 1);
+
+/// Writes that do not depend on replies. On a slow disk, those of one connection are two syncs apart on average, at which
+/// chance most often makes a client look like one that waits for each reply.
+pub const ARRIVALS: Workload = Workload {
+    rate: Some(2000),
+    ..SET.with(8, 1000)
+};
+
 /// Clients that connect, open a session, close it and disconnect, again and again.
 pub const SESSIONS: Workload = Workload::of("new sessions", "sessions", 0).with(32, 1);
 
 /// The loads for one server and for three. First come the clients that wait for each reply.
-pub const PLAIN: [Workload; 13] = [
+pub const PLAIN: [Workload; 15] = [
     GET,
     SET,
+    SET.with(8, 1),
     SET.with(32, 1),
     CREATE.with(32, 1),
     SET.with(256, 1),
+    INSERTS,
     LOCK,
     SESSIONS,
     WATCHERS,
@@ -77,7 +102,14 @@ pub const PLAIN: [Workload; 13] = [
 ];
 
 /// The loads for a slow disk.
-pub const SLOW_DISK: [Workload; 3] = [SET, SET.with(32, 1), SET.with(32, 100)];
+pub const SLOW_DISK: [Workload; 6] = [
+    SET,
+    SET.with(8, 1),
+    SET.with(32, 1),
+    INSERTS,
+    ARRIVALS,
+    SET.with(32, 100),
+];
 
 /// The loads for connections with TLS.
 pub const TLS: [Workload; 2] = [GET.with(32, 100), SET.with(32, 100)];

@@ -17,6 +17,7 @@ pub mod lives;
 pub mod loads;
 pub mod procfs;
 pub mod report;
+mod round_trips;
 pub mod speed;
 pub mod stalls;
 pub mod tls;
@@ -33,7 +34,7 @@ use zebu_testkit::server::{Product, Server, ServerConfig};
 use zebu_testkit::workspace::Workspace;
 
 use environment::Environment;
-use generator::Generator;
+use generator::{Generator, StandIn};
 use report::Results;
 
 /// Default heap size of a server in upstream's start script (`ZK_SERVER_HEAP` in zkEnv.sh).
@@ -83,6 +84,8 @@ pub enum Part {
     Ensemble,
     /// One server and three: writes while each sync of the disk takes 2 ms
     SlowDisk,
+    /// One table: clients that wait for each reply, beside the floor, Java and the build of --baseline
+    RoundTrips,
     /// Three servers: how fast an empty follower receives a million znodes
     Transfer,
     /// Three servers: how long writes fail after the loss of the leader
@@ -202,6 +205,10 @@ impl Plan {
                 read_back: false,
             },
         };
+        if options.parts == [Part::RoundTrips] && options.profile == Profile::Full {
+            // A second has hundreds of syncs of the slow disk, and the servers adapt to a load within ten.
+            (plan.warm_up_seconds, plan.seconds) = (0.2, 1.0);
+        }
         if let Some(pairs) = options.pairs {
             plan.speed_pairs = pairs;
             plan.empty_start_pairs = pairs;
@@ -242,7 +249,7 @@ impl Seat {
 }
 
 /// The two servers being compared, and everything needed to start them and put them under load.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Bench {
     /// One workspace per server, because the two may use different builds of zebu.
     workspaces: [Workspace; 2],
@@ -319,6 +326,26 @@ impl Bench {
         let folder = self.fresh_folder(seat)?;
         Server::start(self.workspace(seat), self.product(seat), &folder, config)
     }
+
+    /// Starts the plain or the patient floor, on the disk of the servers.
+    fn start_floor(&self, is_patient: bool, environment: &[(String, String)]) -> Result<StandIn> {
+        let folder = self.folder.join(if is_patient { "patient-floor" } else { "floor" });
+        remove(&folder)?;
+        fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
+        self.generator.floor(&folder.join("log"), is_patient, environment)
+    }
+
+    /// Returns the same benchmark with Java as the baseline, in a folder of its own.
+    fn beside_java(&self) -> Self {
+        Self {
+            baseline: match self.baseline {
+                Product::Zebu => Product::Java(JavaVersion::Debian38),
+                java => java,
+            },
+            folder: self.folder.join("java"),
+            ..self.clone()
+        }
+    }
 }
 
 /// Runs the benchmark, prints its table, and records it if asked. Returns `true` if every measurement succeeded.
@@ -341,6 +368,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
             Part::Tls => tls::measure(&bench, &mut results)?,
             Part::Ensemble => ensemble::measure_load(&bench, &mut results)?,
             Part::SlowDisk => speed::measure_slow_disk(&bench, &mut results)?,
+            Part::RoundTrips => println!("{}", round_trips::measure(&bench, &bench.beside_java())?),
             Part::Transfer => ensemble::measure_transfers(&bench, &mut results)?,
             Part::Failover => ensemble::measure_failovers(&bench, &mut results)?,
             Part::Stalls => println!("{}", stalls::bystanders(&bench)?),
@@ -389,9 +417,13 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
             (Product::Java(java), workspace.clone())
         }
     };
-    let needs_zebu = options.parts.contains(&Part::Stalls) || options.parts.contains(&Part::Observers);
+    if options.parts.contains(&Part::RoundTrips) {
+        check_java(workspace, java)?;
+    }
+    let needs_zebu = [Part::Stalls, Part::Observers, Part::RoundTrips];
+    let needs_zebu = needs_zebu.iter().any(|part| options.parts.contains(part));
     if needs_zebu && options.contender != Contender::Zebu {
-        bail!("the parts stalls and observers measure only zebu");
+        bail!("the parts stalls, observers and round-trips measure only zebu");
     }
     let contender = match options.contender {
         Contender::Zebu => Product::Zebu,

@@ -8,15 +8,19 @@ use anyhow::{Context as _, Result, bail};
 
 use zebu_testkit::server::Product;
 
-use super::generator::{Generator, Outcome, Target};
+use super::generator::{Generator, Outcome, StandIn, Target};
 use super::loads::{self, Workload};
 use super::procfs::settle;
 use super::report::{Better, Metric, Results};
 use super::{Bench, Seat, ensemble, say};
 
 pub(super) const THROUGHPUT: Metric = ("throughput", "ops/s", Better::Higher);
-/// The stand-in takes the contender's place in this row, so the ratio is the highest that any server could reach.
-pub(super) const CEILING: Metric = ("throughput with the stand-in as contender", "ops/s", Better::Higher);
+/// The stand-in or the floor takes the contender's place in this row, so the ratio is the highest that any server could reach.
+pub(super) const CEILING: Metric = (
+    "throughput with stand-in or floor as contender",
+    "ops/s",
+    Better::Higher,
+);
 
 /// A JVM counts as warm once a round of load is no faster than this many times the best round before it.
 const STILL_RISING: f64 = 1.03;
@@ -30,23 +34,36 @@ pub(super) struct Pair<'a> {
     pub setting: &'a str,
     /// The baseline and the contender.
     pub targets: [Target; 2],
-    pub stand_in: Option<Target>,
+    pub ceilings: Option<Ceilings>,
 }
 
-/// Runs every workload against each of two single servers in turn, and against the stand-in.
+/// The programs that show the most that a single server could reach.
+pub(super) struct Ceilings {
+    stand_in: StandIn,
+    /// The plain and the patient floor.
+    floors: [StandIn; 2],
+}
+
+impl Ceilings {
+    /// Returns the rate of the better floor for writes, and that of the stand-in for other loads.
+    fn rate(&self, generator: &Generator, workload: &Workload, seconds: f64) -> Result<f64> {
+        let programs = match workload.only_writes() {
+            true => &self.floors[..],
+            false => std::slice::from_ref(&self.stand_in),
+        };
+        programs.iter().try_fold(0.0, |best: f64, program| {
+            let outcome = generator.load_and_keep(workload, &program.target(), 0.1, seconds)?;
+            Ok(best.max(outcome.ops_per_second))
+        })
+    }
+}
+
+/// Runs every workload against each of two single servers in turn, and against the stand-in or the floor.
 ///
 /// # Errors
 /// When a server fails or sends a wrong reply.
 pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
-    let stand_in = bench.generator.stand_in()?;
-    alone(
-        bench,
-        "one server",
-        &[],
-        Some(stand_in.target()),
-        &loads::PLAIN,
-        results,
-    )
+    alone(bench, "one server", &[], &loads::PLAIN, results)
 }
 
 /// Measures writes to one server and to three, while each sync takes 2 ms.
@@ -54,6 +71,13 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
 /// # Errors
 /// When there is no C compiler, or a server fails or sends a wrong reply.
 pub fn measure_slow_disk(bench: &Bench, results: &mut Results) -> Result<()> {
+    let preload = slow_disk(bench)?;
+    alone(bench, "one server, slow disk", &preload, &loads::SLOW_DISK, results)?;
+    ensemble::compare(bench, "three servers, slow disk", &preload, &loads::SLOW_DISK, results)
+}
+
+/// Returns the environment in which each sync of a program takes 2 ms.
+pub(super) fn slow_disk(bench: &Bench) -> Result<Vec<(String, String)>> {
     std::fs::create_dir_all(&bench.folder).with_context(|| format!("cannot make {}", bench.folder.display()))?;
     let library = bench.folder.join("slow_sync.so");
     let mut cc = Command::new("cc");
@@ -63,23 +87,13 @@ pub fn measure_slow_disk(bench: &Bench, results: &mut Results) -> Result<()> {
     if !cc.status().context("cannot start cc")?.success() {
         bail!("cannot compile benches/slow_sync.c");
     }
-    let preload = [("LD_PRELOAD".to_owned(), library.display().to_string())];
-    alone(
-        bench,
-        "one server, slow disk",
-        &preload,
-        None,
-        &loads::SLOW_DISK,
-        results,
-    )?;
-    ensemble::compare(bench, "three servers, slow disk", &preload, &loads::SLOW_DISK, results)
+    Ok(vec![("LD_PRELOAD".to_owned(), library.display().to_string())])
 }
 
 fn alone(
     bench: &Bench,
     setting: &str,
     environment: &[(String, String)],
-    stand_in: Option<Target>,
     workloads: &[Workload],
     results: &mut Results,
 ) -> Result<()> {
@@ -94,7 +108,13 @@ fn alone(
         generator: &bench.generator,
         setting,
         targets: [&mut baseline, &mut contender].map(|server| Target::one(server.address(), server.process().pid())),
-        stand_in,
+        ceilings: Some(Ceilings {
+            stand_in: bench.generator.stand_in()?,
+            floors: [
+                bench.start_floor(false, environment)?,
+                bench.start_floor(true, environment)?,
+            ],
+        }),
     };
     pair.compare(workloads, results)?;
     baseline.stop()?;
@@ -111,13 +131,7 @@ impl Pair<'_> {
         let plan = self.bench.plan;
         let group = |workload: &Workload| format!("{}, {workload}", self.setting);
         let workloads = Vec::from_iter(workloads.iter().filter(|workload| self.bench.selects(&group(workload))));
-        say(&format!("{}: warming up", self.setting));
-        for seat in Seat::order(0).into_iter().filter(|seat| self.is_java(*seat)) {
-            for workload in &workloads {
-                let seconds = plan.first_warm_up_seconds / workloads.len() as f64;
-                self.generator.load(workload, self.target(seat), 0.0, seconds)?;
-            }
-        }
+        self.warm_up(&workloads)?;
         let pids: Vec<u32> = self.targets.iter().flat_map(|target| target.pids.clone()).collect();
         for workload in workloads {
             let group = group(workload);
@@ -136,12 +150,24 @@ impl Pair<'_> {
                 for seat in Seat::order(pair) {
                     let outcome = run(&self.bench.name(seat), self.target(seat))?;
                     note(results, seat, &group, &outcome);
-                    if let (Seat::Baseline, Some(stand_in), true) = (seat, &self.stand_in, workload.has_ceiling()) {
-                        let ceiling = self.generator.ceiling(workload, stand_in, plan.seconds.min(1.0))?;
+                    if let (Seat::Baseline, Some(ceilings), true) = (seat, &self.ceilings, workload.has_ceiling()) {
+                        let ceiling = ceilings.rate(self.generator, workload, plan.seconds.min(1.0))?;
                         results.add(Seat::Baseline, &group, CEILING, outcome.ops_per_second);
-                        results.add(Seat::Contender, &group, CEILING, ceiling.ops_per_second);
+                        results.add(Seat::Contender, &group, CEILING, ceiling);
                     }
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets newly started JVMs run all workloads.
+    pub(super) fn warm_up(&self, workloads: &[&Workload]) -> Result<()> {
+        say(&format!("{}: warming up", self.setting));
+        for seat in Seat::order(0).into_iter().filter(|seat| self.is_java(*seat)) {
+            for workload in workloads {
+                let seconds = self.bench.plan.first_warm_up_seconds / workloads.len() as f64;
+                self.generator.load(workload, self.target(seat), 0.0, seconds)?;
             }
         }
         Ok(())
@@ -157,7 +183,7 @@ impl Pair<'_> {
 
     /// Runs a workload until its rate stops rising. A JVM compiles its code while it runs, and competes with the load for
     /// the processors meanwhile, so a short warm-up would flatter zebu by a factor of two or more.
-    fn warm(&self, seat: Seat, workload: &Workload) -> Result<()> {
+    pub(super) fn warm(&self, seat: Seat, workload: &Workload) -> Result<()> {
         let (mut best, seconds) = (0.0, self.bench.plan.warm_round_seconds);
         for _ in 0..WARM_ROUNDS_MAX {
             let rate = self

@@ -47,7 +47,7 @@ pub fn measure(bench: &Bench, results: &mut Results) -> Result<()> {
             generator: &generator,
             setting,
             targets: [of_baseline, of_contender],
-            stand_in: None,
+            ceilings: None,
         };
         pair.compare(&workloads, results)?;
         baseline.stop()?;
