@@ -68,6 +68,8 @@ pub struct Config {
     pub metrics: Metrics,
     /// Whether a server that cannot reach a quorum still serves reads (`readonlymode.enabled`).
     pub read_only_mode: bool,
+    /// Whether the server offers the extensions of ClickHouse Keeper's protocol (`keeper.enable`).
+    pub keeper_enabled: bool,
     /// The server's log.
     pub log: Log,
     /// Time after which a write or a sync is logged as slow, in milliseconds (`request.warningthresholdms`); `None` if
@@ -164,6 +166,7 @@ impl Config {
             four_letter_words: FourLetterWords::harmless(),
             metrics: Metrics::default(),
             read_only_mode: false,
+            keeper_enabled: false,
             log: Log::default(),
             slow_request_ms: limit64(1000),
             spans: Spans::default(),

@@ -417,4 +417,6 @@ pub(super) static KEYS: &[Key] = &[
     .about("four-letter words that the server answers"),
     flag("readonlymode.enabled", Bare, |d, on| d.config.read_only_mode = on)
         .about("true: a server without a quorum serves reads"),
+    flag("keeper.enable", Prefixed, |d, on| d.config.keeper_enabled = on)
+        .about("true: the server offers the extensions of ClickHouse Keeper's protocol; exists only in zebu"),
 ];

@@ -157,6 +157,7 @@ const CHANGES: &[(&str, Change)] = &[
         c.four_letter_words = FourLetterWords::all()
     }),
     ("readonlymode.enabled=true", |c| c.read_only_mode = true),
+    ("keeper.enable=true", |c| c.keeper_enabled = true),
     ("preAllocSize=4", |c| c.storage.pre_alloc_bytes = limit64(4096)),
     ("preAllocSize=0", |c| c.storage.pre_alloc_bytes = None),
     ("snapCount=5", |c| c.storage.snap_count = 5),
