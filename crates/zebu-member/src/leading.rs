@@ -4,7 +4,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Arena, Host, LearnerKey, NodeRole, Revalidation, SessionRequest, Stopped};
+use zebu_node::{Arena, Host, LearnerKey, NodeRole, Revalidation, SessionRequest, Stopped, has_keeper_write};
 use zebu_proto::OpCode;
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
@@ -270,12 +270,16 @@ impl<O: Outside> Member<O> {
                 body,
                 authinfo,
             } => {
+                // A Java learner forwards any multi. An empty one is refused as undecodable.
+                let is_unexpected = self.agreements.has_keeper_writes()
+                    && !self.agreements.takes_keeper_writes_of(id)
+                    && has_keeper_write(*op, body);
                 let request = SessionRequest {
                     session: *session,
                     ids: authinfo.as_deref().unwrap_or_default(),
                     xid: *cxid,
                     op: *op,
-                    body,
+                    body: if is_unexpected { &[] } else { body },
                 };
                 let node = &mut self.node;
                 out.host()
@@ -310,7 +314,7 @@ impl<O: Outside> Member<O> {
                 self.follow_up(out, |peer, now, effects| peer.accepted_epoch_saved(epoch, now, effects));
             }
             LeaderEffect::SaveCurrentEpoch(epoch) => {
-                self.set_own_terms(epoch);
+                self.set_own_terms(out, epoch);
                 out.save_current_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }

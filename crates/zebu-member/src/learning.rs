@@ -337,6 +337,9 @@ impl<O: Outside> Member<O> {
                         info.offer(Capability::HoldsClients);
                     }
                 }
+                if out.host().read(|replica, _| replica.has_keeper()) {
+                    info.offer(Capability::ForwardsKeeperWrites);
+                }
                 self.node.state_record_limit(info);
             }
             _ => {}

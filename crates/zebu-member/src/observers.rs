@@ -33,6 +33,7 @@ impl<O: Outside> Member<O> {
         }
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
+        let has_keeper_writes = self.agreements.takes_keeper_writes_of(id);
         let Duty::Learning(learning) = &mut self.duty else {
             return Ok(());
         };
@@ -92,7 +93,11 @@ impl<O: Outside> Member<O> {
                 // The observer expects a result from the leader for every request, so the request cannot just be
                 // dropped. Replace it with a malformed multi, which makes both zebu and Java leaders produce an error
                 // transaction.
-                let passed = if is_late { None } else { passed_on(*op, body) };
+                let passed = if is_late {
+                    None
+                } else {
+                    passed_on(*op, body, has_keeper_writes)
+                };
                 let (op, body) = match passed {
                     Some(Cow::Borrowed(passed)) => (*op, body.slice_ref(passed)),
                     Some(Cow::Owned(passed)) => (*op, passed.into()),
@@ -118,11 +123,11 @@ impl<O: Outside> Member<O> {
 /// must be rejected.
 ///
 /// Source: `FollowerRequestProcessor.run`.
-fn passed_on(op: i32, body: &[u8]) -> Option<Cow<'_, [u8]>> {
+fn passed_on(op: i32, body: &[u8], has_keeper_writes: bool) -> Option<Cow<'_, [u8]>> {
     match OpCode::from_i32(op)? {
         OpCode::CreateSession => (body.len() >= size_of::<i32>()).then_some(Cow::Borrowed(body)),
         OpCode::Sync | OpCode::CloseSession => Some(Cow::Borrowed(body)),
-        op if op.is_client_request() && op.is_write() => for_any_leader(op, body).ok(),
+        op if op.is_client_request() && op.is_write() => for_any_leader(op, body, has_keeper_writes).ok(),
         _ => None,
     }
 }
@@ -134,10 +139,10 @@ mod tests {
     #[test]
     fn only_requests_that_every_leader_accepts_are_forwarded() {
         let timeout = 1000i32.to_be_bytes();
-        assert!(passed_on(OpCode::CreateSession.code(), &timeout).is_some());
-        assert!(passed_on(OpCode::CreateSession.code(), &timeout[1..]).is_none());
+        assert!(passed_on(OpCode::CreateSession.code(), &timeout, false).is_some());
+        assert!(passed_on(OpCode::CreateSession.code(), &timeout[1..], false).is_none());
         for op in [OpCode::CloseSession, OpCode::Sync, OpCode::Multi] {
-            assert!(passed_on(op.code(), b"").is_some(), "{op:?}");
+            assert!(passed_on(op.code(), b"", false).is_some(), "{op:?}");
         }
         for op in [
             OpCode::GetData,
@@ -146,8 +151,8 @@ mod tests {
             OpCode::DeleteContainer,
             OpCode::Create,
         ] {
-            assert!(passed_on(op.code(), b"").is_none(), "{op:?}");
+            assert!(passed_on(op.code(), b"", false).is_none(), "{op:?}");
         }
-        assert!(passed_on(4711, b"").is_none());
+        assert!(passed_on(4711, b"", false).is_none());
     }
 }

@@ -199,6 +199,7 @@ impl<O: Outside> Member<O> {
         // Under one lock, so that no read overtakes the events of held clients.
         let abandoned = out.host().change(|replica, _, outputs| {
             replica.set_serving(serves);
+            replica.allow_keeper_writes(leader.is_some() && self.agreements.has_keeper_writes());
             leader.map(|leader| self.node.resume_clients(replica, leader, now, outputs))
         });
         out.host().abandoned(abandoned.unwrap_or_default());

@@ -5,7 +5,7 @@
 use alloc::collections::BTreeMap;
 
 use bytes::Bytes;
-use zebu_node::NextLeader;
+use zebu_node::{Host as _, NextLeader};
 use zebu_proto::Epoch;
 use zebu_proto::quorum::{Capability, LeaderMessage, LearnerInfo, LearnerMessage, Signal, Terms};
 use zebu_zab::LearnerId;
@@ -32,6 +32,8 @@ pub(crate) struct Agreements {
     offers: BTreeMap<LearnerId, LearnerInfo>,
     /// The terms of the present role.
     present: Option<Terms>,
+    /// Whether this server has ClickHouse Keeper's extensions, and the present leader carries out their writes.
+    has_keeper_writes: bool,
     /// The last epoch whose history this server has received or led, with its terms.
     latest: Option<(Epoch, Terms)>,
     /// The last epoch in which this server served, and whether its leader recorded moves.
@@ -43,6 +45,21 @@ impl Agreements {
     pub(crate) fn end_role(&mut self) {
         self.offers.clear();
         self.present = None;
+        self.has_keeper_writes = false;
+    }
+
+    pub(crate) const fn has_keeper_writes(&self) -> bool {
+        self.has_keeper_writes
+    }
+
+    /// Returns whether a learner may forward Keeper's writes. Another one would make a result of each element of their
+    /// transactions.
+    pub(crate) fn takes_keeper_writes_of(&self, id: LearnerId) -> bool {
+        self.has_keeper_writes
+            && self
+                .offers
+                .get(&id)
+                .is_some_and(|info| info.has(Capability::ForwardsKeeperWrites))
     }
 
     pub(crate) const fn has_terms(&self) -> bool {
@@ -79,19 +96,24 @@ impl Agreements {
         if let LeaderMessage::NewLeader { epoch, .. } = message {
             self.latest = self.present.map(|terms| (*epoch, terms));
         }
-        if let LeaderMessage::Ping { zxid } = message
-            && let Some(Signal::Terms(terms)) = Signal::decode(*zxid)
-        {
-            self.present = Some(terms);
-            return true;
+        let LeaderMessage::Ping { zxid } = message else {
+            return false;
+        };
+        match Signal::decode(*zxid) {
+            Some(Signal::Terms(terms)) => self.present = Some(terms),
+            Some(Signal::KeeperWrites) => self.has_keeper_writes = true,
+            _ => return false,
         }
-        false
+        true
     }
 
     /// Sends the terms to a learner that takes them.
     pub(crate) fn send(&self, out: &mut impl Outside, id: LearnerId) {
         if let Some(terms) = self.present.filter(|_| self.kind_of(id) == LearnerKind::TakesTerms) {
             out.send_to_learner(id, &Signal::Terms(terms).into());
+        }
+        if self.takes_keeper_writes_of(id) {
+            out.send_to_learner(id, &Signal::KeeperWrites.into());
         }
     }
 }
@@ -112,7 +134,8 @@ impl<O: Outside> Member<O> {
     }
 
     /// Sets the terms of this leader. Call this before `epoch` becomes its `currentEpoch`.
-    pub(crate) fn set_own_terms(&mut self, epoch: Epoch) {
+    pub(crate) fn set_own_terms(&mut self, out: &mut O, epoch: Epoch) {
+        self.agreements.has_keeper_writes = out.host().read(|replica, _| replica.has_keeper());
         // A quorum has promised, so no epoch between these two was ever established.
         let previous = self.peer.own().current_epoch;
         let known = self.agreements.latest.filter(|(latest, _)| *latest == previous);

@@ -24,6 +24,29 @@ pub trait Connection: Clone {
 
     /// Returns the connection's session, or [`SessionId::NONE`] until the handshake is complete.
     fn session(&self) -> SessionId;
+
+    /// Records that the client has read which of ClickHouse Keeper's extensions it may use. A host that enables them must
+    /// implement this and [`Connection::keeper_offer`].
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        let _ = offer;
+    }
+
+    /// Returns the greatest offer that was recorded.
+    fn keeper_offer(&self) -> KeeperOffer {
+        KeeperOffer::Nothing
+    }
+}
+
+/// How much of ClickHouse Keeper's protocol a server offers, or has offered on a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeeperOffer {
+    /// No extension.
+    #[default]
+    Nothing,
+    /// The reads, which work under any leader.
+    Reads,
+    /// The reads and the writes.
+    Writes,
 }
 
 /// When to close a connection.

@@ -2,7 +2,7 @@
 
 /// The operation type of a request, a transaction or a multi element.
 ///
-/// Source: `org.apache.zookeeper.ZooDefs.OpCode`.
+/// Source: `org.apache.zookeeper.ZooDefs.OpCode`. The codes from 500 on are [ClickHouse Keeper's](crate::client::keeper).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i32)]
 #[allow(missing_docs, reason = "the names are the protocol's own")]
@@ -37,6 +37,14 @@ pub enum OpCode {
     SetWatches2 = 105,
     AddWatch = 106,
     WhoAmI = 107,
+    FilteredList = 500,
+    CheckNotExists = 501,
+    CreateIfNotExists = 502,
+    RemoveRecursive = 503,
+    CheckStat = 504,
+    TryRemove = 505,
+    ListWithStatAndData = 506,
+    ListRecursive = 507,
     CreateSession = -10,
     CloseSession = -11,
     Error = -1,
@@ -78,6 +86,14 @@ impl OpCode {
             105 => Self::SetWatches2,
             106 => Self::AddWatch,
             107 => Self::WhoAmI,
+            500 => Self::FilteredList,
+            501 => Self::CheckNotExists,
+            502 => Self::CreateIfNotExists,
+            503 => Self::RemoveRecursive,
+            504 => Self::CheckStat,
+            505 => Self::TryRemove,
+            506 => Self::ListWithStatAndData,
+            507 => Self::ListRecursive,
             -10 => Self::CreateSession,
             -11 => Self::CloseSession,
             -1 => Self::Error,
@@ -126,15 +142,44 @@ impl OpCode {
                 | Self::Reconfig
                 | Self::CreateSession
                 | Self::CloseSession
+        ) || self.is_keeper_write()
+    }
+
+    /// Whether the operation is one of ClickHouse Keeper's extensions.
+    #[must_use]
+    pub const fn is_keeper(self) -> bool {
+        self.code() >= Self::FilteredList.code()
+    }
+
+    /// Whether the operation is one of ClickHouse Keeper's writes. No transaction has such a type.
+    #[must_use]
+    pub const fn is_keeper_write(self) -> bool {
+        matches!(
+            self,
+            Self::CheckNotExists | Self::CreateIfNotExists | Self::RemoveRecursive | Self::CheckStat | Self::TryRemove
         )
     }
 
-    /// Whether the operation is one of the four that create a node.
+    /// The type of the transaction for a request of this type, unless the request is refused. Each of Keeper's writes
+    /// becomes a multi, because Java reads a check only inside one.
+    #[must_use]
+    pub const fn logged_as(self) -> Self {
+        if self.is_keeper_write() { Self::Multi } else { self }
+    }
+
+    /// Whether `record`, an element of a multi transaction, is the last one for this operation. Only a recursive delete
+    /// has several: a delete for each node, and then a check.
+    #[must_use]
+    pub const fn ends_with(self, record: Self) -> bool {
+        !matches!((self, record), (Self::RemoveRecursive, Self::Delete))
+    }
+
+    /// Whether the operation creates a node.
     #[must_use]
     pub const fn is_create(self) -> bool {
         matches!(
             self,
-            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl
+            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl | Self::CreateIfNotExists
         )
     }
 
@@ -148,7 +193,14 @@ impl OpCode {
     /// reply are small. `multiRead` is one of these, because it may build a huge reply only to discard it as too large.
     #[must_use]
     pub const fn is_costly(self) -> bool {
-        matches!(self, Self::GetAllChildrenNumber | Self::GetEphemerals | Self::MultiRead)
+        matches!(
+            self,
+            Self::GetAllChildrenNumber
+                | Self::GetEphemerals
+                | Self::MultiRead
+                | Self::ListWithStatAndData
+                | Self::ListRecursive
+        )
     }
 
     /// Whether the operation re-registers watches from an earlier connection.
@@ -160,7 +212,10 @@ impl OpCode {
     /// Whether the reply contains a list of children or an ACL, which may be long.
     #[must_use]
     pub const fn has_listing(self) -> bool {
-        matches!(self, Self::GetChildren | Self::GetChildren2 | Self::GetAcl)
+        matches!(
+            self,
+            Self::GetChildren | Self::GetChildren2 | Self::FilteredList | Self::GetAcl
+        )
     }
 
     /// The abbreviation that the four-letter word `cons` shows for the last operation of a connection, if there is one.
@@ -171,21 +226,25 @@ impl OpCode {
             Self::CreateSession => "SESS",
             Self::Multi => "MULT",
             Self::MultiRead => "MLTR",
-            Self::Create | Self::Create2 | Self::CreateTtl | Self::CreateContainer => "CREA",
-            Self::Delete | Self::DeleteContainer => "DELE",
+            Self::Create | Self::Create2 | Self::CreateTtl | Self::CreateContainer | Self::CreateIfNotExists => "CREA",
+            Self::Delete | Self::DeleteContainer | Self::RemoveRecursive | Self::TryRemove => "DELE",
             Self::SetData => "SETD",
             Self::Reconfig => "RECO",
             Self::SetAcl => "SETA",
             Self::CloseSession => "CLOS",
             Self::Sync => "SYNC",
-            Self::Check => "CHEC",
+            Self::Check | Self::CheckNotExists | Self::CheckStat => "CHEC",
             Self::Exists => "EXIS",
             Self::GetData => "GETD",
             Self::SetWatches => "SETW",
             Self::SetWatches2 => "STW2",
             Self::AddWatch => "ADDW",
             Self::GetAcl => "GETA",
-            Self::GetChildren | Self::GetChildren2 => "GETC",
+            Self::GetChildren
+            | Self::GetChildren2
+            | Self::FilteredList
+            | Self::ListWithStatAndData
+            | Self::ListRecursive => "GETC",
             Self::GetAllChildrenNumber => "GETACN",
             Self::CheckWatches => "CHKW",
             Self::RemoveWatches => "REMW",
@@ -199,8 +258,10 @@ impl OpCode {
     #[must_use]
     pub const fn audit_name(self) -> Option<&'static str> {
         Some(match self {
-            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl => "create",
-            Self::Delete => "delete",
+            Self::Create | Self::Create2 | Self::CreateContainer | Self::CreateTtl | Self::CreateIfNotExists => {
+                "create"
+            }
+            Self::Delete | Self::RemoveRecursive | Self::TryRemove => "delete",
             Self::SetData => "setData",
             Self::SetAcl => "setAcl",
             Self::Multi => "multiOperation",

@@ -146,6 +146,9 @@ impl Server {
             }
         }
         let mut replica = Replica::new(tree);
+        if config.keeper_enabled {
+            replica.enable_keeper(config.keeper_availability_zone.as_deref().unwrap_or_default());
+        }
         let now = clock.now();
         let is_distributed = config.is_distributed();
         replica.set_serving(!is_distributed);

@@ -8,16 +8,20 @@
 //! the count of any of those groups changes. Once all pages are up to date at the same time, the list is a consistent
 //! view of the tree at that moment.
 //!
+//! A list with more than names depends on the children's Stats, data and ACLs too. Its pages are also reread after a node
+//! in their groups was modified.
+//!
 //! Scanning the slots in order is several times faster than following the links between children. Nodes in neighbouring
 //! slots were mostly created one after the other, so they are also close together in memory.
 
 use alloc::vec::Vec;
 
-use zebu_proto::Value;
+use zebu_proto::client::{ListDetail, ListFilter};
 use zebu_proto::jute::Write;
+use zebu_proto::{Id, Perms, Value, ValueRef};
 
 use crate::node::{Nodes, ROOT, Slot};
-use crate::tree::NodeView;
+use crate::tree::{NodeView, Tree};
 
 /// Target number of child names per page. Smaller pages are cheaper to reread after a change, but a long child list
 /// needs more of them.
@@ -27,10 +31,20 @@ const PAGE_CHILDREN: usize = 2048;
 const PAGE_GROUPS_MAX: usize = 64;
 /// Approximate cost of copying one child's name into the list, relative to the cost of scanning one node.
 const NAME_COST: usize = 8;
+/// The same for checking a child's ACL and copying its Stat, and the number of bytes of data that cost as much as one node.
+const DETAIL_COST: usize = 32;
+const DATA_BYTES_PER_COST: usize = 8;
+/// Data of at least this many bytes is shared with the tree instead of being copied, as in other replies.
+const SHARED_BYTES_MIN: usize = 8 * 1024;
+/// A list whose children have more data to copy than this is read in batches.
+const SHORT_DATA_BYTES_MAX: usize = 1 << 20;
 
 /// A node's child list, read in batches. Holds the names read so far, and must always be used with the same tree.
 pub struct Listing {
     parent: Slot,
+    detail: ListDetail,
+    /// The identities of the client that reads a list with more than names.
+    ids: Vec<Id>,
     /// Number of slot groups per page.
     page_groups: usize,
     pages: Vec<Page>,
@@ -49,8 +63,17 @@ struct Page {
     /// How many node insertions and removals had occurred in this page's slots when the page was read. The page is
     /// stale if that count has since changed. `None` if the page has not been read yet.
     changes: Option<u64>,
+    /// Like `changes`, for modifications. `None` if the page does not depend on them.
+    edits: Option<u64>,
+    /// Number of children in the page.
+    count: usize,
+    /// Whether the client may not read one of the children, as a list with more than names demands.
+    is_denied: bool,
     /// The names in wire format, each preceded by its length.
     names: Value,
+    stats: Value,
+    /// The data in wire format, in pairs of copied bytes and a value that is shared with the tree.
+    data: Vec<(Value, Value)>,
 }
 
 impl Listing {
@@ -60,12 +83,49 @@ impl Listing {
     pub const fn new(portion: usize) -> Self {
         Self {
             parent: ROOT,
+            detail: ListDetail {
+                filter: ListFilter::All,
+                with_stat: false,
+                with_data: false,
+            },
+            ids: Vec::new(),
             page_groups: 1,
             pages: Vec::new(),
             portion_min: portion,
             portion,
             read: 0,
         }
+    }
+
+    /// Returns whether a node's list takes too long to be read with [`Listing::at_once`].
+    #[must_use]
+    pub fn is_long(node: &NodeView<'_>, detail: ListDetail) -> bool {
+        let copied = || {
+            node.child_nodes()
+                .map(|(_, child)| child.data().len())
+                .filter(|len| *len < SHARED_BYTES_MIN)
+        };
+        node.children_count() > LONG_LIST || detail.with_data && copied().sum::<usize>() > SHORT_DATA_BYTES_MAX
+    }
+
+    /// Returns the complete list of a node, for a client with these identities.
+    #[must_use]
+    pub fn at_once(node: &NodeView<'_>, detail: ListDetail, ids: &[Id]) -> Self {
+        let (tree, parent) = node.place();
+        let (page, _) = Page::read(tree, tree.nodes.child_slots(parent), detail, ids);
+        Self {
+            pages: alloc::vec![page],
+            ..Self::new(1)
+        }
+    }
+
+    /// Like [`Listing::update`], for a list that may have more than names, and a client with these identities.
+    pub fn update_with(&mut self, node: &NodeView<'_>, detail: ListDetail, ids: &[Id]) -> bool {
+        if self.detail != detail || self.ids != ids {
+            (self.detail, self.ids) = (detail, ids.to_vec());
+            self.pages.clear();
+        }
+        self.update(node)
     }
 
     /// Reads the next batch of a node's child names and returns whether the list is complete. A complete list reflects
@@ -82,15 +142,23 @@ impl Listing {
         for at in 0..pages {
             let groups = at * self.page_groups..(at + 1) * self.page_groups;
             let changes = Some(nodes.changes(groups.clone()));
-            if self.pages[at].changes == changes {
+            let edits = || nodes.edits(groups.clone());
+            if self.pages[at].changes == changes && self.pages[at].edits.is_none_or(|then| then == edits()) {
                 continue;
             }
             if left == 0 {
                 return false;
             }
-            let (names, cost) = read_page(nodes, parent, groups);
-            self.pages[at] = Page { changes, names };
-            left = left.saturating_sub(cost);
+            let (mut scanned, mut found) = (0, 0);
+            // The root is its own parent, but must not be listed as its own child.
+            let slots = nodes.parents(groups.clone()).inspect(|_| scanned += 1);
+            let children = slots
+                .filter(|(slot, of)| *of == parent && *slot != ROOT)
+                .map(|(slot, _)| slot);
+            let (page, cost) = Page::read(tree, children.inspect(|_| found += 1), self.detail, &self.ids);
+            let edits = (found > 0 && !self.detail.is_plain()).then(edits);
+            self.pages[at] = Page { changes, edits, ..page };
+            left = left.saturating_sub(scanned + cost);
             self.read += 1;
             if self.read > 2 * pages {
                 // The child list is changing faster than it can be read, so double the batch size. Writers then wait a
@@ -106,11 +174,22 @@ impl Listing {
 
     fn begin(&mut self, nodes: &Nodes, parent: Slot) {
         let children = (nodes.children_count(parent) as usize).max(1);
-        *self = Self {
-            parent,
-            page_groups: (nodes.groups() * PAGE_CHILDREN / children).clamp(1, PAGE_GROUPS_MAX),
-            ..Self::new(self.portion_min)
-        };
+        self.parent = parent;
+        self.page_groups = (nodes.groups() * PAGE_CHILDREN / children).clamp(1, PAGE_GROUPS_MAX);
+        self.pages.clear();
+        (self.portion, self.read) = (self.portion_min, 0);
+    }
+
+    /// Returns the number of children in the list.
+    #[must_use]
+    pub fn count(&self) -> usize {
+        self.pages.iter().map(|page| page.count).sum()
+    }
+
+    /// Returns whether the list has more than names, and the client may not read one of the children.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        self.pages.iter().any(|page| page.is_denied)
     }
 
     /// Appends the names, each preceded by its length.
@@ -127,22 +206,82 @@ impl Listing {
     pub fn bytes(&self) -> usize {
         self.pages.iter().map(|page| page.names.len()).sum()
     }
-}
 
-/// Scans the given groups of node slots for children of `parent`. Returns their encoded names, and an estimate of the
-/// work done, measured in slots examined.
-fn read_page(nodes: &Nodes, parent: Slot, groups: core::ops::Range<usize>) -> (Value, usize) {
-    let mut names = Vec::new();
-    let mut cost = 0;
-    for (slot, found) in nodes.parents(groups) {
-        cost += 1;
-        // The root is its own parent, but must not be listed as its own child.
-        if found == parent && slot != ROOT {
-            cost += NAME_COST;
-            names.buffer(Some(nodes.name_bytes(slot)));
+    /// Appends the Stats, if the list has them, in the order of the names.
+    pub fn encode_stats(&self, out: &mut impl Write) {
+        self.pages.iter().for_each(|page| out.put_counted(&page.stats));
+    }
+
+    /// Appends the data, if the list has it, in the order of the names.
+    pub fn encode_data(&self, out: &mut impl Write) {
+        for (copied, shared) in self.pages.iter().flat_map(|page| &page.data) {
+            out.put_counted(copied);
+            out.put_shared(shared);
         }
     }
-    (Value::from(&names[..]), cost)
+
+    /// Returns the number of bytes that [`Listing::encode_data`] appends and does not share with the tree.
+    #[must_use]
+    pub fn copied_data_bytes(&self) -> usize {
+        self.pages
+            .iter()
+            .flat_map(|page| &page.data)
+            .map(|(copied, _)| copied.len())
+            .sum()
+    }
+}
+
+impl Page {
+    /// Encodes `children`. Also returns an estimate of the work done, in units of one scanned slot.
+    fn read(tree: &Tree, children: impl Iterator<Item = Slot>, detail: ListDetail, ids: &[Id]) -> (Self, usize) {
+        let (mut page, mut cost) = (Self::default(), 0);
+        let (mut names, mut stats, mut data) = (Vec::new(), Vec::new(), Vec::new());
+        for slot in children {
+            cost += NAME_COST;
+            if !detail.is_plain() {
+                cost += DETAIL_COST;
+                let child = tree.node_in(slot);
+                if !child.permits(Perms::READ, ids) {
+                    return (
+                        Self {
+                            is_denied: true,
+                            ..Self::default()
+                        },
+                        cost,
+                    );
+                }
+                let stat = child.stat();
+                match (detail.filter, stat.ephemeral_owner) {
+                    (ListFilter::Ephemeral, 0) => continue,
+                    (ListFilter::Persistent, owner) if owner != 0 => continue,
+                    _ => {}
+                }
+                if detail.with_stat {
+                    stat.encode(&mut stats);
+                }
+                match child.data() {
+                    _ if !detail.with_data => {}
+                    ValueRef::Shared(value) if value.len() >= SHARED_BYTES_MIN => {
+                        data.length(value.len());
+                        page.data.push((Value::from(&data[..]), value.clone()));
+                        data.clear();
+                    }
+                    value => {
+                        cost += value.len() / DATA_BYTES_PER_COST;
+                        data.buffer(value.as_option());
+                    }
+                }
+            }
+            page.count += 1;
+            names.buffer(Some(tree.nodes.name_bytes(slot)));
+        }
+        if !data.is_empty() {
+            page.data.push((Value::from(&data[..]), Value::NULL));
+        }
+        page.names = Value::from(&names[..]);
+        page.stats = Value::from_option(detail.with_stat.then_some(&stats[..]));
+        (page, cost)
+    }
 }
 
 /// Maximum number of children whose names are read all at once, which takes about a millisecond. Longer child lists are

@@ -113,6 +113,12 @@ impl Nodes {
         changes.iter().sum()
     }
 
+    /// Returns how often the nodes in the given groups of slots have been modified so far.
+    pub(crate) fn edits(&self, groups: Range<usize>) -> u64 {
+        let end = groups.end.min(self.groups());
+        self.slots.edits.get(groups.start..end).unwrap_or_default().iter().sum()
+    }
+
     /// Yields `(slot, parent's slot)` for each node in the given range of slot groups. A group is 1024 consecutive
     /// slots.
     pub(crate) fn parents(&self, groups: Range<usize>) -> impl Iterator<Item = (Slot, Slot)> + '_ {
@@ -368,6 +374,7 @@ impl Nodes {
     }
 
     fn put(&mut self, slot: Slot, bytes: Vec<u8>) {
+        self.slots.edits[slot as usize / CHUNK] += 1;
         let link = self.slots.link_mut(slot);
         link.body = self.heap.replace(link.body, &bytes);
         self.scratch = bytes;
@@ -485,6 +492,8 @@ pub(crate) struct Slots {
     chunks: Vec<Vec<Link>>,
     /// One change counter per group of slots. Inserting or removing a node increments the counter of its group.
     changes: Vec<u64>,
+    /// Like `changes`, for modifications of a node's data, metadata or ACL.
+    edits: Vec<u64>,
     free: BTreeSet<Slot>,
     used: usize,
 }
@@ -557,6 +566,7 @@ impl Slots {
         }
         if (at as usize).is_multiple_of(CHUNK) {
             self.chunks.push(Vec::with_capacity(CHUNK));
+            self.edits.push(0);
         }
         if let Some(chunk) = self.chunks.last_mut() {
             chunk.push(link);

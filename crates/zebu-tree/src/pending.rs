@@ -13,6 +13,7 @@ use zebu_proto::{
     WallMillis, Xid, Zxid, path,
 };
 
+use self::keeper::Allowance;
 use self::records::Records;
 use crate::apply::signed;
 use crate::known::{Known, Place};
@@ -23,6 +24,7 @@ use crate::write::{Content, Create, Operation, Operations};
 use crate::{Changes, DecodedWrite, Outcome, Rights, Settings, Tree, access, digest, quota};
 
 mod exact;
+mod keeper;
 mod raise;
 mod records;
 mod sessions;
@@ -154,8 +156,15 @@ impl Pending {
     pub fn prepare_write(&mut self, tree: &Tree, context: &RequestContext<'_>, write: DecodedWrite) -> TxnRecord {
         self.begin();
         let prepared = match write.0 {
+            Operations::One(operation) if operation.op().is_keeper_write() => self
+                .multi(tree, context, alloc::vec![operation])
+                .map_err(|(_, error)| error),
             Operations::One(operation) => self.operation(tree, context, operation),
-            Operations::Multi(operations) => Ok(self.multi(tree, context, operations)),
+            Operations::Multi(operations) => {
+                let len = operations.len();
+                let prepared = self.multi(tree, context, operations);
+                Ok(prepared.unwrap_or_else(|(at, error)| refused_multi(at, error, len)))
+            }
         };
         self.record(tree.settings(), context, prepared)
     }
@@ -352,7 +361,8 @@ impl Pending {
                 path: "/".to_owned(),
                 version: 0,
             }),
-            Operation::Read => Err(ErrorCode::MarshallingError),
+            // Keeper's operations are prepared only as parts of a multi.
+            Operation::Keeper { .. } | Operation::Read => Err(ErrorCode::MarshallingError),
         }?;
         self.known.push_back((context.zxid, known));
         Ok(txn)
@@ -569,19 +579,32 @@ impl Pending {
     }
 
     /// Prepares the operations of a multi in order, so that each sees the effects of the earlier ones. If any operation
-    /// fails, those effects are undone and the transaction contains only error codes.
-    fn multi(&mut self, tree: &Tree, context: &RequestContext<'_>, operations: Vec<Operation>) -> Txn {
-        let len = operations.len();
-        let mut elements = Vec::with_capacity(len);
+    /// fails, undoes those effects, and returns the operation's position and error.
+    fn multi(
+        &mut self,
+        tree: &Tree,
+        context: &RequestContext<'_>,
+        operations: Vec<Operation>,
+    ) -> Result<Txn, (usize, ErrorCode)> {
+        let mut elements = Vec::with_capacity(operations.len());
         let mut next_floor = None;
-        for mut operation in operations {
+        let mut allowance = Allowance::new(tree.settings());
+        for (at, mut operation) in operations.into_iter().enumerate() {
             let floor = next_floor.take();
             if let Operation::Create(create) = &mut operation {
                 (create.op, create.ttl_ms) = inside_multi(create, tree.settings());
             } else if let Operation::Floor(floor) = operation {
                 next_floor = Some(floor);
             }
-            let mut prepared = self.operation(tree, context, operation);
+            let mut prepared = match operation {
+                Operation::Keeper { path, kind } => {
+                    self.keeper_write(tree, context, path, &kind, &mut allowance, &mut elements)
+                }
+                Operation::Create(create) if create.op == OpCode::CreateIfNotExists => {
+                    self.create_if_absent(tree, context, create)
+                }
+                operation => self.operation(tree, context, operation),
+            };
             if let Some(floor) = floor {
                 prepared = prepared.and_then(|txn| self.raise(tree, context, txn, floor));
             }
@@ -589,11 +612,11 @@ impl Pending {
                 Ok(txn) => elements.push(txn),
                 Err(error) => {
                     self.rollback(context.zxid);
-                    return refused_multi(elements.len(), error, len);
+                    return Err((at, error));
                 }
             }
         }
-        Txn::Multi(elements)
+        Ok(Txn::Multi(elements))
     }
 
     fn check_quota(&self, tree: &Tree, path: &str, count: i64, bytes: i64) -> Result<(), ErrorCode> {
@@ -625,6 +648,7 @@ impl Pending {
 /// Source: `org.apache.zookeeper.Op.create`, `Op.Create.getOpcode`, `DataTree.processTxn`.
 fn inside_multi(create: &Create, settings: &Settings) -> (OpCode, i64) {
     match create.mode {
+        _ if create.op == OpCode::CreateIfNotExists => (create.op, create.ttl_ms),
         Some(CreateMode::Container) => (OpCode::CreateContainer, -1),
         Some(mode) if mode.is_ttl() => (OpCode::CreateTtl, create.ttl_ms),
         _ if create.op == OpCode::CreateTtl => (OpCode::Create, -1),

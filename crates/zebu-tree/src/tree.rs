@@ -493,6 +493,13 @@ impl<'a> NodeView<'a> {
         nodes.child_slots(self.slot).map(|slot| nodes.name(slot))
     }
 
+    /// Returns the node's children with their names, in the order of [`NodeView::children`].
+    pub fn child_nodes(&self) -> impl Iterator<Item = (&'a str, Self)> + use<'a> {
+        let tree = self.tree;
+        let slots = tree.nodes.child_slots(self.slot);
+        slots.map(|slot| (tree.nodes.name(slot), tree.node_in(slot)))
+    }
+
     /// Returns the tree and the node's slot.
     pub(crate) const fn place(&self) -> (&'a Tree, Slot) {
         (self.tree, self.slot)

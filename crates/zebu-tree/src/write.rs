@@ -4,6 +4,7 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use zebu_proto::client::keeper::KeeperWriteKind;
 use zebu_proto::client::raise::RAISE;
 use zebu_proto::client::{CreateRequest, MultiOp, Request};
 use zebu_proto::{CreateMode, OpCode, RequestedAcl, Value, path};
@@ -44,6 +45,11 @@ pub(crate) enum Operation {
     Check {
         path: String,
         version: i32,
+    },
+    /// One of ClickHouse Keeper's checks or deletes.
+    Keeper {
+        path: String,
+        kind: KeeperWriteKind,
     },
     /// The floor for the next element of a multi.
     Floor(u32),
@@ -90,6 +96,7 @@ impl DecodedWrite {
                 acl: acl.clone(),
                 version: *version,
             },
+            Request::KeeperWrite(write) => Operation::keeper(&write.path, &write.kind),
             Request::Multi(multi) => {
                 let operations = multi.ops.iter().map(Operation::of_element);
                 return Some(Self(Operations::Multi(operations.collect())));
@@ -99,19 +106,29 @@ impl DecodedWrite {
         Some(Self(Operations::One(operation)))
     }
 
-    /// Returns the positions of the `create2` operations in a multi.
-    pub fn create2_elements(&self) -> impl Iterator<Item = usize> + '_ {
+    /// Returns the opcodes of the operations in a multi. Returns none for another request.
+    pub fn element_ops(&self) -> impl Iterator<Item = OpCode> + Clone + '_ {
         let elements = match &self.0 {
             Operations::One(_) => &[][..],
             Operations::Multi(elements) => elements,
         };
-        let is_create2 =
-            |element: &Operation| matches!(element, Operation::Create(create) if create.op == OpCode::Create2);
-        (0..elements.len()).filter(move |at| is_create2(&elements[*at]))
+        elements.iter().map(Operation::op)
     }
 }
 
 impl Operation {
+    pub(crate) const fn op(&self) -> OpCode {
+        match self {
+            Self::Create(create) => create.op,
+            Self::Delete { .. } => OpCode::Delete,
+            Self::SetData { .. } => OpCode::SetData,
+            Self::SetAcl { .. } => OpCode::SetAcl,
+            Self::Check { .. } | Self::Floor(_) => OpCode::Check,
+            Self::Keeper { kind, .. } => kind.op(),
+            Self::Read => OpCode::Error,
+        }
+    }
+
     fn of_element(element: &MultiOp<'_>) -> Self {
         match element {
             MultiOp::Create(create) => Self::create(create),
@@ -122,7 +139,8 @@ impl Operation {
                 path: String::from(&**path),
                 version: *version,
             },
-            MultiOp::GetData { .. } | MultiOp::GetChildren { .. } => Self::Read,
+            MultiOp::Keeper(write) => Self::keeper(&write.path, &write.kind),
+            MultiOp::Read(_) => Self::Read,
         }
     }
 
@@ -148,6 +166,11 @@ impl Operation {
     fn delete(path: &str, version: i32) -> Self {
         let path = path.into();
         Self::Delete { path, version }
+    }
+
+    fn keeper(path: &str, kind: &KeeperWriteKind) -> Self {
+        let (path, kind) = (path.into(), kind.clone());
+        Self::Keeper { path, kind }
     }
 
     fn set_data(path: &str, data: Option<&[u8]>, version: i32) -> Self {

@@ -288,6 +288,11 @@ impl Draft {
         if self.config.read_only_mode {
             self.config.four_letter_words.allow_isro();
         }
+        if self.config.keeper_enabled {
+            // The server then answers Keeper's words whatever the list says.
+            self.strange_words
+                .retain(|word| !["apiv", "ftfl", "lgif"].contains(&word.as_str()));
+        }
         for word in std::mem::take(&mut self.strange_words) {
             let place = settings.place("4lw.commands.whitelist");
             self.notices.push(Notice::new(&place, NoticeKind::NoSuchWord { word }));

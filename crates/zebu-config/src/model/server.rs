@@ -70,6 +70,8 @@ pub struct Config {
     pub read_only_mode: bool,
     /// Whether the server offers the extensions of ClickHouse Keeper's protocol (`keeper.enable`).
     pub keeper_enabled: bool,
+    /// The zone that the server names to clients of that protocol (`keeper.availabilityZone`).
+    pub keeper_availability_zone: Option<String>,
     /// The server's log.
     pub log: Log,
     /// Time after which a write or a sync is logged as slow, in milliseconds (`request.warningthresholdms`); `None` if
@@ -167,6 +169,7 @@ impl Config {
             metrics: Metrics::default(),
             read_only_mode: false,
             keeper_enabled: false,
+            keeper_availability_zone: None,
             log: Log::default(),
             slow_request_ms: limit64(1000),
             spans: Spans::default(),

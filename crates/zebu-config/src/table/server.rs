@@ -419,4 +419,16 @@ pub(super) static KEYS: &[Key] = &[
         .about("true: a server without a quorum serves reads"),
     flag("keeper.enable", Prefixed, |d, on| d.config.keeper_enabled = on)
         .about("true: the server offers the extensions of ClickHouse Keeper's protocol; exists only in zebu"),
+    used(
+        "keeper.availabilityZone",
+        Prefixed,
+        Set::Text {
+            allowed: "a name",
+            set: |d, zone| {
+                d.config.keeper_availability_zone = (!zone.is_empty()).then(|| zone.to_owned());
+                Some(())
+            },
+        },
+    )
+    .about("zone of this server, for ClickHouse servers that prefer their own; exists only in zebu"),
 ];

@@ -267,6 +267,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "znode.container.maxNeverUsedIntervalMs" = "None" at znodes.container.max_never_used_ms;
     "readonlymode.enabled" = "false" at read_only_mode;
     "keeper.enable" = "false" at keeper_enabled;
+    "keeper.availabilityZone" = "None" at keeper_availability_zone;
     "preAllocSize" = "Some(67108864)" at storage.pre_alloc_bytes;
     "snapCount" = "100000" at storage.snap_count;
     "snapSizeLimitInKb" = "Some(4294967296)" at storage.snap_size_limit_bytes;

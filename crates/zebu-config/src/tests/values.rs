@@ -158,6 +158,9 @@ const CHANGES: &[(&str, Change)] = &[
     }),
     ("readonlymode.enabled=true", |c| c.read_only_mode = true),
     ("keeper.enable=true", |c| c.keeper_enabled = true),
+    ("keeper.availabilityZone=a", |c| {
+        c.keeper_availability_zone = Some("a".into())
+    }),
     ("preAllocSize=4", |c| c.storage.pre_alloc_bytes = limit64(4096)),
     ("preAllocSize=0", |c| c.storage.pre_alloc_bytes = None),
     ("snapCount=5", |c| c.storage.snap_count = 5),

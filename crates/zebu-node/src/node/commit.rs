@@ -14,7 +14,7 @@ use super::connect::response;
 use super::deciding::Deciding;
 use super::history::InFlight;
 use super::hold::HoldFault;
-use super::reply::{Create2Elements, encode_reply};
+use super::reply::{RequestedOps, encode_reply};
 use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
 use crate::connection::{Answered, Close, ConnId, Connection, Outputs};
@@ -270,9 +270,9 @@ impl<C: Connection> Common<C> {
         };
         let Some(queued) = client.next() else { return };
         let zxid = record.header.zxid;
-        let mut reply = |conn: &C, create2: &Create2Elements| {
+        let mut reply = |conn: &C, requested: &RequestedOps| {
             outputs.send(conn, |rope| {
-                encode_reply(queued.xid, zxid, &record.txn, create2, outcome, rope)
+                encode_reply((queued.xid, queued.op), zxid, &record.txn, requested, outcome, rope)
             });
             if queued.op == OpCode::CloseSession.code() {
                 outputs.close(conn, Close::AfterOutput);
@@ -300,8 +300,8 @@ impl<C: Connection> Common<C> {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
-            PendingKind::Write(create2) => reply(&client.conn, &create2),
-            PendingKind::Forwarded(write) => reply(&client.conn, &Create2Elements::of(queued.op, &write.body)),
+            PendingKind::Write(requested) => reply(&client.conn, &requested),
+            PendingKind::Forwarded(write) => reply(&client.conn, &RequestedOps::of(queued.op, &write.body)),
             PendingKind::Read { .. }
             | PendingKind::Sync { .. }
             | PendingKind::Refused(_)

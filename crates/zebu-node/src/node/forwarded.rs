@@ -15,27 +15,39 @@ use zebu_proto::{CreateMode, ErrorCode, OpCode};
 use zebu_tree::{is_too_deep, quota};
 
 /// Returns the body of a client's write request in a form that any leader can safely execute or refuse. Returns `body`
-/// unchanged if the request is already safe.
+/// unchanged if the request is already safe. Unless `has_keeper_writes`, ClickHouse Keeper's writes count as undecodable.
 ///
 /// # Errors
 /// Returns the error code for the client if the request must not be forwarded to any leader.
-pub fn for_any_leader(op: OpCode, body: &[u8]) -> Result<Cow<'_, [u8]>, ErrorCode> {
-    match Request::decode(op, body) {
+pub fn for_any_leader(op: OpCode, body: &[u8], has_keeper_writes: bool) -> Result<Cow<'_, [u8]>, ErrorCode> {
+    let request = Request::decode(op, body).ok();
+    match request.filter(|request| has_keeper_writes || !request.has_keeper_write()) {
         // If a multi cannot be decoded, forward an empty body in its place so that the client gets a reply. Some
         // leaders never respond to a malformed multi, but all of them respond to an empty body with an error
         // transaction.
-        Err(_) if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
+        None if op == OpCode::Multi => Ok(Cow::Borrowed(&[])),
         // Reject any other undecodable request instead of forwarding it. A Java leader would create no transaction for
         // it, so the client would never get a reply.
-        Err(_) => Err(ErrorCode::MarshallingError),
-        Ok(Request::Create(create)) if is_fatal(&create) || is_ttl_without_ttl(&create) => Err(ErrorCode::BadArguments),
-        Ok(Request::Delete { path, .. }) if quota::is_fatal(&path) => Err(ErrorCode::BadArguments),
-        Ok(Request::Create(create)) => Ok(with_readable_data(MultiOp::Create(create), body)),
-        Ok(Request::SetData { path, data, version }) => {
+        None => Err(ErrorCode::MarshallingError),
+        Some(Request::Create(create)) if is_fatal(&create) || is_ttl_without_ttl(&create) => {
+            Err(ErrorCode::BadArguments)
+        }
+        Some(Request::Delete { path, .. }) if quota::is_fatal(&path) => Err(ErrorCode::BadArguments),
+        Some(Request::Create(create)) => Ok(with_readable_data(MultiOp::Create(create), body)),
+        Some(Request::SetData { path, data, version }) => {
             Ok(with_readable_data(MultiOp::SetData { path, data, version }, body))
         }
-        Ok(Request::Multi(multi)) => Ok(safe_multi(multi).map_or(Cow::Borrowed(body), Cow::Owned)),
-        Ok(_) => Ok(Cow::Borrowed(body)),
+        Some(Request::Multi(multi)) => Ok(safe_multi(multi).map_or(Cow::Borrowed(body), Cow::Owned)),
+        Some(_) => Ok(Cow::Borrowed(body)),
+    }
+}
+
+/// Returns whether a request is one of ClickHouse Keeper's writes, or a multi that contains one.
+#[must_use]
+pub fn has_keeper_write(op: i32, body: &[u8]) -> bool {
+    match OpCode::from_i32(op) {
+        Some(op @ OpCode::Multi) => Request::decode(op, body).is_ok_and(|request| request.has_keeper_write()),
+        op => op.is_some_and(OpCode::is_keeper_write),
     }
 }
 
@@ -162,7 +174,7 @@ mod tests {
     fn single(create: &CreateRequest<'_>) -> Result<(), ErrorCode> {
         let mut body = Vec::new();
         create.encode(&mut body);
-        let passed = for_any_leader(create.op, &body)?;
+        let passed = for_any_leader(create.op, &body, false)?;
         assert_eq!(passed, body);
         Ok(())
     }
@@ -180,7 +192,10 @@ mod tests {
             single(&create(OpCode::Create, &deep, 0, open())),
             Err(ErrorCode::BadArguments)
         );
-        assert_eq!(for_any_leader(OpCode::Create, &[]), Err(ErrorCode::MarshallingError));
+        assert_eq!(
+            for_any_leader(OpCode::Create, &[], false),
+            Err(ErrorCode::MarshallingError)
+        );
     }
 
     #[test]
@@ -203,12 +218,15 @@ mod tests {
         let stats = "/zookeeper/quota/a/zookeeper_stats";
         let readable = set(stats, Some(b"count=-1,bytes=-1"));
         let null = body(set(stats, None));
-        assert_eq!(for_any_leader(OpCode::SetData, &null).unwrap(), body(readable.clone()));
+        assert_eq!(
+            for_any_leader(OpCode::SetData, &null, false).unwrap(),
+            body(readable.clone())
+        );
         let elsewhere = body(set("/a", None));
-        assert_eq!(for_any_leader(OpCode::SetData, &elsewhere).unwrap(), elsewhere);
+        assert_eq!(for_any_leader(OpCode::SetData, &elsewhere, false).unwrap(), elsewhere);
         let both = multi(vec![set("/a", None), set(stats, None)]);
         let expected = multi(vec![set("/a", None), readable]);
-        assert_eq!(for_any_leader(OpCode::Multi, &both).unwrap(), expected);
+        assert_eq!(for_any_leader(OpCode::Multi, &both, false).unwrap(), expected);
     }
 
     #[test]
@@ -219,14 +237,20 @@ mod tests {
         };
         let mut body = Vec::new();
         delete("/zookeeper/zookeeper_limits").encode_body(&mut body);
-        assert_eq!(for_any_leader(OpCode::Delete, &body), Err(ErrorCode::BadArguments));
+        assert_eq!(
+            for_any_leader(OpCode::Delete, &body, false),
+            Err(ErrorCode::BadArguments)
+        );
         let multi = |ops| {
             let mut body = Vec::new();
             MultiRequest { ops }.encode(&mut body);
             body
         };
         let body = multi(vec![delete("/zookeeper/zookeeper_limits")]);
-        assert_eq!(for_any_leader(OpCode::Multi, &body).unwrap(), multi(vec![delete("")]));
+        assert_eq!(
+            for_any_leader(OpCode::Multi, &body, false).unwrap(),
+            multi(vec![delete("")])
+        );
     }
 
     #[test]
@@ -239,15 +263,15 @@ mod tests {
         };
         let good = || create(OpCode::Create, "/a", 0, open());
         let body = multi(vec![good()]);
-        assert_eq!(for_any_leader(OpCode::Multi, &body).unwrap(), body);
+        assert_eq!(for_any_leader(OpCode::Multi, &body, false).unwrap(), body);
         let body = multi(vec![good(), create(OpCode::Create, "/b", 0, RequestedAcl::Invalid)]);
         let empty = RequestedAcl::List(AclList::new(Vec::new()));
         let expected = multi(vec![good(), create(OpCode::Create, "/b", 0, empty)]);
-        assert_eq!(for_any_leader(OpCode::Multi, &body).unwrap(), expected);
+        assert_eq!(for_any_leader(OpCode::Multi, &body, false).unwrap(), expected);
         let limits = "/zookeeper/quota/zookeeper_limits";
         let body = multi(vec![create(OpCode::Create, limits, 0, open())]);
         let expected = multi(vec![create(OpCode::Create, "", 0, open())]);
-        assert_eq!(for_any_leader(OpCode::Multi, &body).unwrap(), expected);
-        assert_eq!(for_any_leader(OpCode::Multi, &[1, 2]).unwrap().len(), 0);
+        assert_eq!(for_any_leader(OpCode::Multi, &body, false).unwrap(), expected);
+        assert_eq!(for_any_leader(OpCode::Multi, &[1, 2], false).unwrap().len(), 0);
     }
 }

@@ -14,7 +14,7 @@ use super::moves::shows_move;
 use super::requests::{Abandoned, PendingKind, answers};
 use super::withheld::Withheld;
 use super::{Common, Duty, Node, Now};
-use crate::connection::{Close, Connection, Outputs};
+use crate::connection::{Close, Connection, KeeperOffer, Outputs};
 use crate::read::Replica;
 use crate::session::SessionTracker;
 
@@ -33,6 +33,8 @@ pub enum HoldFault {
     ForgetsLostMove,
     /// A held connection writes although a leader has not recorded moves.
     TrustsAnyLeader,
+    /// A connection that was offered Keeper's writes continues under a leader that lacks them.
+    KeepsKeeperOffer,
 }
 
 /// What a server knows about the leader under which its held clients continue.
@@ -143,7 +145,13 @@ impl<C: Connection> Node<C> {
             self.common.clients.forbid_global_writes();
         }
         let proposed_of = |key| proposed.get(&key).copied().unwrap_or(0);
-        let loss = |common: &Common<C>, key, client: &Client<C>| common.loss_of(client, proposed_of(key), leader);
+        let has_keeper_writes = replica.has_keeper_writes() || self.common.has(HoldFault::KeepsKeeperOffer);
+        let loss = |common: &Common<C>, key, client: &Client<C>| {
+            let is_misled = client.conn.keeper_offer() == KeeperOffer::Writes && !has_keeper_writes;
+            common
+                .loss_of(client, proposed_of(key), leader)
+                .or(is_misled.then_some(Loss::KeeperWrites))
+        };
         self.dismiss(loss, Close::AfterOutput, &mut abandoned, outputs);
         self.take_over_sessions(leader, now);
         for key in self.common.clients.keys() {

@@ -36,6 +36,8 @@ pub enum Loss {
     UnknownOutcome,
     /// A write has waited, and an earlier leader has not recorded which sessions moved.
     UnrecordedMoves,
+    /// The client was offered ClickHouse Keeper's writes, and the next leader does not carry them out.
+    KeeperWrites,
 }
 
 impl Loss {
@@ -64,6 +66,7 @@ impl fmt::Display for Loss {
             Self::Ended => "session ended or has another timeout",
             Self::UnknownOutcome => "a write cannot be forwarded again",
             Self::UnrecordedMoves => "a write after a leader that has not recorded which sessions moved",
+            Self::KeeperWrites => "the new leader lacks the Keeper writes that they were offered (keeper.enable)",
         })
     }
 }

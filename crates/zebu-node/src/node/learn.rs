@@ -20,6 +20,7 @@ use super::requests::{Forwarded, PendingKind, Requester, SessionRequest, answers
 use super::{Duty, LearnerKey, Node, Now, Owner, PendingConnect};
 use crate::arena::Arena;
 use crate::connection::{Close, ConnId, Connection, Outputs};
+use crate::read::Replica;
 use crate::session::SessionTracker;
 
 /// The leader's reply to a learner that asks whether a session exists.
@@ -138,8 +139,8 @@ impl<C: Connection> Learning<C> {
     }
 
     /// Forwards a write to the leader.
-    pub(super) fn write(&mut self, op: OpCode, request: &SessionRequest<'_>) -> PendingKind {
-        match for_any_leader(op, request.body) {
+    pub(super) fn write(&mut self, replica: &Replica, op: OpCode, request: &SessionRequest<'_>) -> PendingKind {
+        match for_any_leader(op, request.body, replica.has_keeper_writes()) {
             Ok(body) => PendingKind::Forwarded(self.forward(request, &body)),
             Err(error) => PendingKind::Refused(error),
         }

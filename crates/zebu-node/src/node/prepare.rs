@@ -10,7 +10,7 @@ use super::history::History;
 use super::local::makes_ephemeral;
 use super::reconfig::Change;
 use super::refusal::Refusal;
-use super::reply::Create2Elements;
+use super::reply::RequestedOps;
 use super::requests::{PendingKind, Requester, SessionRequest};
 use super::restore::disturbs_restore;
 use super::{Common, LearnerKey, Now, Owner};
@@ -40,16 +40,14 @@ impl Deciding {
             return PendingKind::Refused(ErrorCode::SessionExpired);
         }
         match self.decide(common, replica, Some(requester), asked, now) {
-            Ok(create2) => PendingKind::Write(create2),
+            Ok(requested) => PendingKind::Write(requested),
             Err(error) => PendingKind::Refused(error),
         }
     }
 
     /// Creates the transaction for a request. Returns an error code if the request is rejected without creating one.
     ///
-    /// For a multi, returns the positions of the create2 operations, so that the caller can include a `Stat` in their
-    /// results. The transaction itself does not identify them, because a create2 in a multi is usually logged as a
-    /// plain create.
+    /// Returns what the reply to a multi needs besides the transaction.
     pub(super) fn decide<C: Connection>(
         &mut self,
         common: &mut Common<C>,
@@ -57,7 +55,7 @@ impl Deciding {
         requester: Option<Requester>,
         Asked { request, op, write }: Asked<'_>,
         now: Now,
-    ) -> Result<Create2Elements, ErrorCode> {
+    ) -> Result<RequestedOps, ErrorCode> {
         let SessionRequest {
             session,
             ids,
@@ -69,10 +67,11 @@ impl Deciding {
         let is_live = common.clients.sessions.is_live(session);
         if op == OpCode::CloseSession && is_live {
             self.close_session(common, replica, session, xid, requester, now);
-            return Ok(Create2Elements::default());
+            return Ok(RequestedOps::default());
         }
         let write = write.or_else(|| DecodedWrite::decode(op, body));
-        let create2 = write.as_ref().map(Create2Elements::of_write).unwrap_or_default();
+        let requested = write.as_ref().map(RequestedOps::of_write).unwrap_or_default();
+        let write = write.filter(|_| replica.has_keeper_writes() || !requested.has_keeper_write());
         let owns_nothing = || Request::decode(op, body).is_ok_and(|request| !makes_ephemeral(&request));
         let may_write = is_live || self.may_be_local(common, session) && owns_nothing();
         let context = self.context(&common.history, session, xid, ids, may_write, now);
@@ -92,7 +91,7 @@ impl Deciding {
             let record = self.pending.refuse_last(&context, ErrorCode::BadArguments);
             history.enter(record, requester);
         }
-        Ok(create2)
+        Ok(requested)
     }
 
     /// Creates the transaction for a request that is no [`DecodedWrite`].
@@ -120,10 +119,10 @@ impl Deciding {
                 Ok(self.reconfig(&common.config, replica, context, &change))
             }
             Ok(Request::CloseSession) => Ok(self.pending.refuse(context, ErrorCode::SessionExpired)),
-            Ok(_) => unreachable!("only writes are decided"),
             // As in Java ZooKeeper, an undecodable multi produces an error transaction, whereas other undecodable
-            // requests are rejected without a transaction.
-            Err(_) if op == OpCode::Multi => Ok(self.pending.refuse(context, ErrorCode::MarshallingError)),
+            // requests are rejected without a transaction. So does a multi with Keeper's writes, while they are off.
+            _ if op == OpCode::Multi => Ok(self.pending.refuse(context, ErrorCode::MarshallingError)),
+            Ok(_) => unreachable!("only writes are decided"),
             Err(_) => Err(ErrorCode::MarshallingError),
         }
     }
@@ -180,6 +179,7 @@ impl Deciding {
             // moved to this learner since the owner was recorded.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
+            _ if op.is_keeper_write() && !replica.has_keeper_writes() => return Err(ErrorCode::Unimplemented),
             // The leader cannot disconnect a learner's client, so it carries out the deletes that reach it.
             _ if common.refusal(replica.tree(), op, request.body) == Some(Refusal::Error) => {
                 return Err(ErrorCode::NotReadOnly);

@@ -3,7 +3,7 @@
 //! The server to which the client is connected refuses, so a refusal makes no transaction and takes no room. A delete is
 //! never answered with a refusal: client libraries do not retry after `NotReadOnly`, so a lock would stay taken.
 
-use zebu_proto::client::{MultiOp, Request};
+use zebu_proto::client::{CreateRequest, MultiOp, Request};
 use zebu_proto::{ErrorCode, OpCode, SessionId, Xid};
 use zebu_tree::Tree;
 
@@ -101,13 +101,14 @@ impl<C> Common<C> {
 
 /// Returns whether a request is a delete, or a multi that deletes and otherwise only checks versions.
 pub(super) fn only_deletes(op: OpCode, body: &[u8]) -> bool {
-    let is_delete = |op: &MultiOp<'_>| matches!(op, MultiOp::Delete { .. });
+    let is_delete = |op| matches!(op, OpCode::Delete | OpCode::RemoveRecursive | OpCode::TryRemove);
+    let is_check = |op| matches!(op, OpCode::Check | OpCode::CheckNotExists | OpCode::CheckStat);
     match Request::decode(op, body) {
         Ok(Request::Multi(multi)) => {
-            let mut ops = multi.ops.iter();
-            ops.clone().any(is_delete) && ops.all(|op| is_delete(op) || matches!(op, MultiOp::Check { .. }))
+            let mut ops = multi.ops.iter().map(MultiOp::op);
+            ops.clone().any(is_delete) && ops.all(|op| is_delete(op) || is_check(op))
         }
-        _ => op == OpCode::Delete,
+        _ => is_delete(op),
     }
 }
 
@@ -118,11 +119,17 @@ fn grows(tree: &Tree, op: OpCode, body: &[u8]) -> bool {
         let replaced = tree.node(path).filter(|_| tree.capture_count() == 0);
         data.map_or(0, <[u8]>::len) > replaced.map_or(0, |node| node.data().len())
     };
+    let is_new =
+        |create: &CreateRequest<'_>| create.op != OpCode::CreateIfNotExists || tree.node(&create.path).is_none();
     match Request::decode(op, body) {
+        Ok(Request::Create(create)) => is_new(&create),
+        Ok(Request::KeeperWrite(_)) => false,
         Ok(Request::SetData { path, data, .. }) => is_longer(&path, data),
         Ok(Request::Multi(multi)) => multi.ops.iter().any(|op| match op {
             MultiOp::SetData { path, data, .. } => is_longer(path, *data),
-            op => matches!(op, MultiOp::Create(_)),
+            // An earlier element may delete the node, but then frees as much as an empty node takes.
+            MultiOp::Create(create) => is_new(create) || create.data.is_some_and(|data| !data.is_empty()),
+            _ => false,
         }),
         // A reconfiguration is how an operator replaces the member that lacks memory.
         Ok(Request::Reconfig { .. }) | Err(_) => false,

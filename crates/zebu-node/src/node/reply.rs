@@ -11,39 +11,43 @@ use zebu_tree::{DecodedWrite, Outcome};
 use crate::output::Rope;
 use crate::read::encode_multi_error;
 
-/// The positions of the create2 operations in a multi, in order.
+/// The opcodes in a multi request. Empty if the elements of its transaction show them, as they nearly always do.
 ///
-/// The reply must include a `Stat` for each of these operations. The transaction does not identify them, because they
-/// are usually logged as plain creates (see [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)).
+/// A reply follows the request. The transaction differs from it for a create2, which is usually logged as a plain create
+/// (see [`create2_txns_in_multi`](zebu_tree::Settings::create2_txns_in_multi)), and for ClickHouse Keeper's writes.
 #[derive(Default)]
-pub(super) struct Create2Elements(Box<[usize]>);
+pub(super) struct RequestedOps(Box<[OpCode]>);
 
-impl Create2Elements {
+impl RequestedOps {
     pub(super) fn of(op: i32, body: &[u8]) -> Self {
-        let request = (op == OpCode::Multi.code()).then(|| Request::decode(OpCode::Multi, body));
-        let Some(Ok(Request::Multi(multi))) = request else {
-            return Self::default();
-        };
-        let is_create2 = |op: &MultiOp<'_>| matches!(op, MultiOp::Create(create) if create.op == OpCode::Create2);
-        let ops = multi.ops.iter().enumerate();
-        Self(ops.filter(|(_, op)| is_create2(op)).map(|(at, _)| at).collect())
+        match (op == OpCode::Multi.code()).then(|| Request::decode(OpCode::Multi, body)) {
+            Some(Ok(Request::Multi(multi))) => Self::new(multi.ops.iter().map(MultiOp::op)),
+            _ => Self::default(),
+        }
     }
 
     pub(super) fn of_write(write: &DecodedWrite) -> Self {
-        Self(write.create2_elements().collect())
+        Self::new(write.element_ops())
     }
 
-    fn contains(&self, at: usize) -> bool {
-        self.0.binary_search(&at).is_ok()
+    fn new(ops: impl Iterator<Item = OpCode> + Clone) -> Self {
+        match ops.clone().any(|op| op == OpCode::Create2 || op.is_keeper_write()) {
+            true => Self(ops.collect()),
+            false => Self::default(),
+        }
+    }
+
+    pub(super) fn has_keeper_write(&self) -> bool {
+        self.0.iter().any(|op| op.is_keeper_write())
     }
 }
 
-/// Appends the reply to a write, built from the write's transaction and outcome.
+/// Appends the reply to a write with opcode `op`, built from the write's transaction and outcome.
 pub(super) fn encode_reply(
-    xid: Xid,
+    (xid, op): (Xid, i32),
     zxid: Zxid,
     txn: &Txn,
-    create2: &Create2Elements,
+    requested: &RequestedOps,
     outcome: &Outcome,
     out: &mut Rope,
 ) {
@@ -52,21 +56,36 @@ pub(super) fn encode_reply(
         // A refused multi reports its errors in the per-operation results, not in the header.
         Outcome::Done | Outcome::Stat(_) | Outcome::Multi(_) => 0,
     };
-    out.reply(ReplyHeader { xid, zxid, err }, |out| {
-        if err == 0 {
-            encode_body(txn, create2, outcome, out);
+    out.reply(ReplyHeader { xid, zxid, err }, |out| match (txn, outcome) {
+        _ if err != 0 => {}
+        (Txn::Multi(elements), Outcome::Multi(outcomes)) => {
+            match OpCode::from_i32(op).filter(|op| op.is_keeper_write()) {
+                Some(op) => elements
+                    .last()
+                    .into_iter()
+                    .for_each(|last| encode_keeper_body(op, last, out)),
+                None => encode_multi(elements, requested, outcomes, out),
+            }
         }
+        _ => encode_body(txn, outcome, out),
     });
 }
 
-fn encode_body(txn: &Txn, create2: &Create2Elements, outcome: &Outcome, out: &mut Rope) {
-    match (txn, outcome) {
-        (Txn::Multi(elements), Outcome::Multi(outcomes)) => {
-            for (at, (element, outcome)) in elements.iter().zip(outcomes).enumerate() {
-                encode_element(element, create2.contains(at), outcome, out);
-            }
-            MultiHeader::END.encode(out);
+/// Appends one result for each requested operation.
+fn encode_multi(elements: &[Txn], requested: &RequestedOps, outcomes: &[Outcome], out: &mut Rope) {
+    let mut requested = requested.0.iter().copied().peekable();
+    for (element, outcome) in elements.iter().zip(outcomes) {
+        let op = requested.peek().copied().unwrap_or_else(|| element.op());
+        if op.ends_with(element.op()) {
+            requested.next();
+            encode_element(op, element, outcome, out);
         }
+    }
+    MultiHeader::END.encode(out);
+}
+
+fn encode_body(txn: &Txn, outcome: &Outcome, out: &mut Rope) {
+    match (txn, outcome) {
         // A reconfig reply has the same format as a getData reply.
         (Txn::Reconfig { data, .. }, Outcome::Stat(stat)) => {
             out.value(ValueRef::Shared(data));
@@ -75,6 +94,15 @@ fn encode_body(txn: &Txn, create2: &Create2Elements, outcome: &Outcome, out: &mu
         (Txn::Create(create), Outcome::Stat(stat)) => encode_created(create, has_stat(create), stat, out),
         (_, Outcome::Stat(stat)) => stat.encode(out),
         _ => {}
+    }
+}
+
+/// Appends the result of one of Keeper's writes, whose last element is `last`. Only a createIfNotExists has one.
+fn encode_keeper_body(op: OpCode, last: &Txn, out: &mut Rope) {
+    if op == OpCode::CreateIfNotExists
+        && let Txn::Create(CreateTxn { path, .. }) | Txn::Check { path, .. } = last
+    {
+        out.string(path);
     }
 }
 
@@ -91,7 +119,7 @@ fn encode_created(create: &CreateTxn, has_stat: bool, stat: &Stat, out: &mut Rop
     }
 }
 
-fn encode_element(element: &Txn, is_create2: bool, outcome: &Outcome, out: &mut Rope) {
+fn encode_element(requested: OpCode, element: &Txn, outcome: &Outcome, out: &mut Rope) {
     if let Outcome::Error(code) = outcome {
         encode_multi_error(*code, out);
         return;
@@ -102,14 +130,18 @@ fn encode_element(element: &Txn, is_create2: bool, outcome: &Outcome, out: &mut 
         err: 0,
     };
     match (element, outcome) {
+        _ if requested.is_keeper_write() => {
+            header(requested).encode(out);
+            encode_keeper_body(requested, element, out);
+        }
         // For containers and TTL nodes, clients expect the create2 result format.
-        (Txn::Create(create), Outcome::Stat(stat)) if is_create2 || has_stat(create) => {
+        (Txn::Create(create), Outcome::Stat(stat)) if requested == OpCode::Create2 || has_stat(create) => {
             header(OpCode::Create2).encode(out);
             encode_created(create, true, stat, out);
         }
         (element, outcome) => {
             header(element.op()).encode(out);
-            encode_body(element, &Create2Elements::default(), outcome, out);
+            encode_body(element, outcome, out);
         }
     }
 }

@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use zebu_proto::client::keeper::is_announcement;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
@@ -13,7 +14,7 @@ use zebu_tree::DecodedWrite;
 use super::clients::Key;
 use super::prepare::Asked;
 use super::refusal::Refusal;
-use super::reply::Create2Elements;
+use super::reply::RequestedOps;
 use super::restore::disturbs_restore;
 use super::{Duty, LearnerKey, Node, Now};
 use crate::connection::{ConnId, Connection};
@@ -138,7 +139,7 @@ pub(super) struct Forwarded {
 /// The kind of a queued request. This determines when the request can be answered, and with which reply.
 pub(super) enum PendingKind {
     /// This server has made a transaction of the request, which waits until that transaction is applied.
-    Write(Create2Elements),
+    Write(RequestedOps),
     /// The request waits until the leader's transaction for it is applied.
     Forwarded(Forwarded),
     /// The connection records its session's move again ([`super::moves::claim_body`]). It is closed if that fails.
@@ -207,7 +208,21 @@ impl PendingKind {
 
 /// Returns whether a transaction of a session can be the result of its write with this xid and opcode.
 pub(super) fn answers(record: &TxnRecord, xid: Xid, op: i32) -> bool {
-    xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
+    let has_type = || OpCode::from_i32(op).is_some_and(|op| op.logged_as() == record.header.op);
+    xid == record.header.cxid
+        && (op == record.header.op.code() || matches!(record.txn, Txn::Error { .. }) || has_type())
+}
+
+/// Returns whether a write would store one of the nodes that announce Keeper's extensions.
+fn creates_announcement(op: OpCode, body: &[u8]) -> bool {
+    match (op.is_create() || op == OpCode::Multi).then(|| Request::decode(op, body)) {
+        Some(Ok(Request::Create(create))) => is_announcement(&create.path),
+        Some(Ok(Request::Multi(multi))) => multi
+            .ops
+            .iter()
+            .any(|op| op.op().is_create() && is_announcement(op.path())),
+        _ => false,
+    }
 }
 
 /// Identifies the client request that caused a transaction. The client's connection may have closed since it sent the
@@ -303,6 +318,9 @@ impl<C: Connection> Node<C> {
         now: Now,
     ) -> PendingKind {
         let op = OpCode::from_i32(request.op).filter(|_| needs_node(request.op, !self.duty.is_alone()));
+        // Without a leader that carries it out, one of Keeper's writes is answered like any unknown operation.
+        let is_read_only = || replica.has_keeper() && matches!(self.duty, Duty::ReadOnly);
+        let op = op.filter(|op| !op.is_keeper_write() || replica.has_keeper_writes() || is_read_only());
         let Some(op) = op else {
             return PendingKind::Read {
                 ids: ids.clone(),
@@ -322,6 +340,9 @@ impl<C: Connection> Node<C> {
         if self.waits_for_restore(replica.tree()) && disturbs_restore(op, request.body) {
             return PendingKind::Refused(ErrorCode::NotReadOnly);
         }
+        if replica.has_keeper() && creates_announcement(op, request.body) {
+            return PendingKind::Refused(ErrorCode::BadArguments);
+        }
         let is_local = self.common.clients.local.handle(request.session).is_some();
         if is_local && let Some(judged) = self.judge_locally(op, request, now) {
             return judged;
@@ -334,7 +355,7 @@ impl<C: Connection> Node<C> {
                 let asked = Asked { request, op, write };
                 deciding.write(common, replica, requester, asked, now)
             }
-            Duty::Learning(learning) => learning.write(op, request),
+            Duty::Learning(learning) => learning.write(replica, op, request),
         }
     }
 

@@ -4,7 +4,7 @@ use alloc::borrow::Cow;
 
 use super::MultiHeader;
 use crate::jute::Reader;
-use crate::{OpCode, RequestedAcl};
+use crate::{OpCode, RequestedAcl, Stat};
 
 /// Returns the path in `head`, the beginning of a request's record. For a multi, this is the path of the longest element
 /// that begins in `head`. The path may be invalid, and is cut where `head` ends.
@@ -54,8 +54,12 @@ fn pass_element(kind: i32, reader: &mut Reader<'_>, bytes: &mut i64) -> Option<(
         reader.long("ttl").ok()?;
     }
     match op {
-        OpCode::GetData | OpCode::GetChildren => reader.bool("watch").ok().map(drop),
-        _ => reader.int("flags or version").ok().map(drop),
+        OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => {
+            reader.bool("watch").ok().map(drop)
+        }
+        OpCode::FilteredList => reader.bool("watch").and_then(|_| reader.byte("filter")).ok().map(drop),
+        OpCode::CheckStat => reader.int("version").and_then(|_| Stat::decode(reader)).ok().map(drop),
+        _ => reader.int("flags, version, limit or options").ok().map(drop),
     }
 }
 

@@ -3,6 +3,8 @@
 use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
+use super::keeper::KeeperWrite;
+use super::read::ReadRequest;
 use super::request::CreateRequest;
 use crate::OpCode;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write};
@@ -66,17 +68,26 @@ pub enum MultiOp<'a> {
         path: Cow<'a, str>,
         version: i32,
     },
-    GetData {
-        path: Cow<'a, str>,
-    },
-    GetChildren {
-        path: Cow<'a, str>,
-    },
+    Keeper(KeeperWrite<'a>),
+    Read(ReadRequest<'a>),
 }
 
 impl MultiOp<'_> {
     const fn is_read(&self) -> bool {
-        matches!(self, Self::GetData { .. } | Self::GetChildren { .. })
+        matches!(self, Self::Read(_))
+    }
+
+    /// The element's path.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        match self {
+            Self::Create(CreateRequest { path, .. })
+            | Self::Delete { path, .. }
+            | Self::SetData { path, .. }
+            | Self::Check { path, .. }
+            | Self::Keeper(KeeperWrite { path, .. })
+            | Self::Read(ReadRequest { path, .. }) => path,
+        }
     }
 
     /// The element's opcode.
@@ -87,8 +98,8 @@ impl MultiOp<'_> {
             Self::Delete { .. } => OpCode::Delete,
             Self::SetData { .. } => OpCode::SetData,
             Self::Check { .. } => OpCode::Check,
-            Self::GetData { .. } => OpCode::GetData,
-            Self::GetChildren { .. } => OpCode::GetChildren,
+            Self::Keeper(write) => write.kind.op(),
+            Self::Read(read) => read.kind.op(),
         }
     }
 
@@ -105,10 +116,8 @@ impl MultiOp<'_> {
                 out.buffer(*data);
                 out.int(*version);
             }
-            Self::GetData { path } | Self::GetChildren { path } => {
-                out.string(path);
-                out.bool(false);
-            }
+            Self::Keeper(write) => write.encode(out),
+            Self::Read(read) => read.encode(out),
         }
     }
 }
@@ -161,17 +170,8 @@ impl<'a> MultiRequest<'a> {
                 path: reader.required_string("path")?,
                 version: reader.int("version")?,
             },
-            OpCode::GetData => {
-                let path = reader.required_string("path")?;
-                reader.bool("watch")?;
-                MultiOp::GetData { path }
-            }
-            OpCode::GetChildren => {
-                let path = reader.required_string("path")?;
-                reader.bool("watch")?;
-                MultiOp::GetChildren { path }
-            }
-            _ => return Err(unknown),
+            op if op.is_keeper_write() => MultiOp::Keeper(KeeperWrite::decode(op, reader)?),
+            op => MultiOp::Read(ReadRequest::decode(op, reader)?),
         })
     }
 

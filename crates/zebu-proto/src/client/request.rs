@@ -4,17 +4,19 @@ use alloc::borrow::Cow;
 use alloc::vec::Vec;
 
 use super::frame::RequestHeader;
+use super::keeper::KeeperWrite;
 use super::lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 use super::multi::MultiRequest;
+use super::read::ReadRequest;
 use crate::jute::{DecodeError, DecodeErrorKind, Reader, Write, begin_frame, end_frame};
 use crate::{OpCode, RequestedAcl, Xid, Zxid};
 
-/// The request record for create, create2, createContainer and createTTL.
+/// The request record for create, create2, createContainer, createTTL and Keeper's createIfNotExists.
 ///
 /// Source: `org.apache.zookeeper.proto.CreateRequest`, `CreateTTLRequest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CreateRequest<'a> {
-    /// One of the four create operations.
+    /// One of the create operations.
     pub op: OpCode,
     /// The requested path. The server appends a suffix if the create is sequential.
     pub path: Cow<'a, str>,
@@ -234,6 +236,8 @@ pub enum Request<'a> {
         prefix: Option<Cow<'a, str>>,
     },
     WhoAmI,
+    KeeperRead(ReadRequest<'a>),
+    KeeperWrite(KeeperWrite<'a>),
 }
 
 impl<'a> Request<'a> {
@@ -246,9 +250,11 @@ impl<'a> Request<'a> {
         let mut reader = Reader::new(body);
         let reader = &mut reader;
         Ok(match op {
-            OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
-                Self::Create(CreateRequest::decode(op, reader)?)
-            }
+            OpCode::Create
+            | OpCode::Create2
+            | OpCode::CreateContainer
+            | OpCode::CreateTtl
+            | OpCode::CreateIfNotExists => Self::Create(CreateRequest::decode(op, reader)?),
             OpCode::Delete => Self::Delete {
                 path: reader.required_string("path")?,
                 version: reader.int("version")?,
@@ -331,6 +337,12 @@ impl<'a> Request<'a> {
                 prefix: reader.string("prefixPath")?,
             },
             OpCode::WhoAmI => Self::WhoAmI,
+            OpCode::FilteredList | OpCode::ListWithStatAndData | OpCode::ListRecursive => {
+                Self::KeeperRead(ReadRequest::decode(op, reader)?)
+            }
+            OpCode::CheckNotExists | OpCode::RemoveRecursive | OpCode::CheckStat | OpCode::TryRemove => {
+                Self::KeeperWrite(KeeperWrite::decode(op, reader)?)
+            }
             OpCode::Notification | OpCode::Check | OpCode::DeleteContainer | OpCode::CreateSession | OpCode::Error => {
                 return Err(reader.error("type", DecodeErrorKind::Unknown(op.code())));
             }
@@ -369,6 +381,17 @@ impl<'a> Request<'a> {
             Self::AddWatch { .. } => OpCode::AddWatch,
             Self::GetEphemerals { .. } => OpCode::GetEphemerals,
             Self::WhoAmI => OpCode::WhoAmI,
+            Self::KeeperRead(read) => read.kind.op(),
+            Self::KeeperWrite(write) => write.kind.op(),
+        }
+    }
+
+    /// Returns whether the request is one of ClickHouse Keeper's writes, or a multi that contains one.
+    #[must_use]
+    pub fn has_keeper_write(&self) -> bool {
+        match self {
+            Self::Multi(multi) => multi.ops.iter().any(|op| op.op().is_keeper_write()),
+            request => request.op().is_keeper_write(),
         }
     }
 
@@ -441,6 +464,8 @@ impl<'a> Request<'a> {
                 out.string(scheme);
                 out.buffer(*auth);
             }
+            Self::KeeperRead(read) => read.encode(out),
+            Self::KeeperWrite(write) => write.encode(out),
             Self::Sasl { token } => out.buffer(Some(token)),
             Self::SetWatches(watches) => watches.encode(self.op(), out),
             Self::AddWatch { path, mode } => {
@@ -461,7 +486,7 @@ mod tests {
 
     use super::*;
     use crate::AclList;
-    use crate::client::MultiOp;
+    use crate::client::{MultiOp, ReadKind};
 
     fn check(request: &Request<'_>) {
         let mut bytes = Vec::new();
@@ -533,7 +558,11 @@ mod tests {
             }],
         }));
         check(&Request::MultiRead(MultiRequest {
-            ops: vec![MultiOp::GetData { path: path() }],
+            ops: vec![MultiOp::Read(ReadRequest {
+                path: path(),
+                watch: true,
+                kind: ReadKind::GetData,
+            })],
         }));
         check(&Request::Reconfig {
             joining: Some("server.1".into()),

@@ -37,6 +37,8 @@ pub enum Capability {
     ExchangesBeats = 0x2000,
     /// It offers to exchange [`Signal::Room`].
     ReportsRoom = 0x4000,
+    /// It has ClickHouse Keeper's extensions: it takes [`Signal::KeeperWrites`], and can make the replies to such writes.
+    ForwardsKeeperWrites = 0x8000,
 }
 
 /// The bits of the protocol version that state the longest record. 1 stands for the common limit, and each step doubles it.
@@ -67,6 +69,8 @@ pub enum Signal {
     Tree(TreeSignal),
     /// From a leader, before NEWLEADER. A leader that sends none promises nothing.
     Terms(Terms),
+    /// From a leader, before NEWLEADER: it carries out ClickHouse Keeper's writes.
+    KeeperWrites,
     /// From a voter, to a leader that has terms: a learner whose [`Doubt`] the voter has answered.
     Doubter(Sid),
     /// From a leader, the request to stop forwarding. From a learner, the confirmation.
@@ -81,6 +85,7 @@ pub enum Signal {
 
 // The zxids of each kind of signal.
 const ROOM: Range<i64> = zxids(0, 16);
+const KEEPER_WRITES: Range<i64> = zxids(1 << 55, 1);
 const TREE: Range<i64> = zxids(1 << 57, 4);
 const TERMS: Range<i64> = zxids(1 << 58, 1 << 32);
 const DOUBTER: Range<i64> = zxids(1 << 59, 1 << 59);
@@ -123,6 +128,8 @@ impl Signal {
             TreeSignal::ALL.get(index).copied().map(Self::Tree)
         } else if let Some(index) = index(DRAIN) {
             DrainSignal::ALL.get(index).copied().map(Self::Drain)
+        } else if number(KEEPER_WRITES).is_some() {
+            Some(Self::KeeperWrites)
         } else if let Some(sid) = number(DOUBTER) {
             Some(Self::Doubter(Sid(sid)))
         } else if let Some(sid) = number(SUCCESSOR) {
@@ -153,6 +160,7 @@ impl Signal {
             }
             Self::Tree(signal) => (TREE, signal as i64),
             Self::Terms(terms) => (TERMS, terms.moves_since.map_or(0, |epoch| epoch.0.into())),
+            Self::KeeperWrites => (KEEPER_WRITES, 0),
             Self::Doubter(sid) => (DOUBTER, sid.0),
             Self::Pause => (PAUSE, 0),
             Self::Drain(signal) => (DRAIN, signal as i64),

@@ -241,7 +241,15 @@ impl Txn {
             | OpCode::GetAllChildrenNumber
             | OpCode::SetWatches2
             | OpCode::AddWatch
-            | OpCode::WhoAmI => {
+            | OpCode::WhoAmI
+            | OpCode::FilteredList
+            | OpCode::CheckNotExists
+            | OpCode::CreateIfNotExists
+            | OpCode::RemoveRecursive
+            | OpCode::CheckStat
+            | OpCode::TryRemove
+            | OpCode::ListWithStatAndData
+            | OpCode::ListRecursive => {
                 return Err(reader.error("type", DecodeErrorKind::Unknown(op.code())));
             }
         })

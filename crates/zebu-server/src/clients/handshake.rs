@@ -13,7 +13,7 @@ use crate::clients::requests::{Flow, Handled};
 use crate::connection::conn::ConnHandle;
 use crate::connection::connection_throttle::Wanted;
 use crate::ops::admin::control;
-use crate::ops::words::Word;
+use crate::ops::words::{Word, keeper};
 use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
 
@@ -34,6 +34,9 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
             needed if rest.len() < needed => (0, Flow::Read),
             needed => (bytes.len(), Flow::Word(word.with_argument(&rest[..needed]))),
         };
+    }
+    if let Some(word) = keeper::Word::from_bytes(*first).filter(|_| shared.config.keeper_enabled) {
+        return (bytes.len(), Flow::Word(Word::Keeper(word)));
     }
     if *first == control::MARK {
         return match control::accept(shared, conn, rest) {

@@ -16,6 +16,7 @@ use crate::connection::outbox::Queue;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::gate;
+use crate::state::long_lists::OwnLists;
 use crate::state::shared::{ServerRole, Shared};
 use crate::telemetry::oversized::excess_of_reply;
 
@@ -80,6 +81,8 @@ pub(crate) struct Requests {
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
     /// register its watches again. The server handles a long list of watches in several steps.
     next_watch: LostWatchesPosition,
+    /// The long lists for the next request, if it is one of ClickHouse Keeper's and has begun to read them.
+    own_lists: Option<Box<OwnLists>>,
     /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
     /// requests. At most `NODE_LISTS_BYTES_MAX` bytes.
     node_lists_bytes: u32,
@@ -109,6 +112,8 @@ struct Turn<'a> {
     received: u64,
     /// Whether the remaining requests must wait because too many requests are in flight server-wide.
     is_throttled: bool,
+    /// Whether a portion of `Requests::own_lists` was read.
+    has_continued_lists: bool,
 }
 
 /// Locks on the tree and on the connection's output queue. Replies that are queued while both locks are held reflect
@@ -167,6 +172,7 @@ impl Requests {
             submitted: RequestBatch::default(),
             received: 0,
             is_throttled: false,
+            has_continued_lists: false,
         };
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
@@ -200,6 +206,10 @@ impl Requests {
             is_late = false;
         };
         turn.submit();
+        if !turn.has_continued_lists {
+            // A connection that waits for anything else must not keep the others from building their lists.
+            turn.state.own_lists = None;
+        }
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
         self.throttled_since = is_throttled.then(|| throttled_since.unwrap_or(now));
         if throttled_since.is_some() && !is_throttled {
@@ -342,7 +352,12 @@ impl<'a> Turn<'a> {
     /// Returns whether requests with this opcode must go to the node thread, the server's single thread for ordering
     /// and applying writes.
     fn needs_node(&self, op: i32) -> bool {
-        zebu_node::needs_node(op, self.shared.config.is_distributed())
+        zebu_node::needs_node(op, self.shared.config.is_distributed()) && !self.is_switched_off(op)
+    }
+
+    /// Returns whether `op` is one of ClickHouse Keeper's operations, and must be treated as unknown.
+    fn is_switched_off(&self, op: i32) -> bool {
+        op_has(op, OpCode::is_keeper) && !self.shared.config.keeper_enabled
     }
 
     /// Returns the complete request at the start of `bytes`, if there is one.
@@ -405,6 +420,7 @@ impl<'a> Turn<'a> {
             let long_list = Some(op)
                 .filter(|op| op_has(*op, OpCode::has_listing))
                 .and_then(|op| replica.long_list(op, body));
+            let needs_portions = long_list.is_none() && replica.needs_portions(op, body);
             let is_long_list = long_list.is_some();
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
@@ -417,6 +433,20 @@ impl<'a> Turn<'a> {
                         break;
                     }
                     resumed.after()
+                }
+                None if needs_portions => {
+                    let generation = self.shared.replica.tree_generation();
+                    let begun = self.state.own_lists.take().filter(|own| own.generation == generation);
+                    let mut own = begun.or_else(|| self.shared.clients.long_lists.begin_own(generation));
+                    let is_answered = own.as_mut().is_some_and(|own| {
+                        replica.read_in_portions(watches, &reader, xid, op, body, &mut own.read, &mut queue.rope)
+                    });
+                    if !is_answered {
+                        (self.state.own_lists, self.has_continued_lists) = (own, true);
+                        is_unfinished = true;
+                        break;
+                    }
+                    After::Open
                 }
                 None => replica.read(watches, &reader, xid, op, body, &mut queue.rope),
                 Some(path) => {
@@ -464,7 +494,7 @@ impl<'a> Turn<'a> {
                 yields = true;
                 break;
             }
-            if op_has(frame.op, OpCode::is_costly) || is_long_list {
+            if op_has(frame.op, OpCode::is_costly) || is_long_list || needs_portions {
                 yields = true;
                 break;
             }
@@ -485,7 +515,11 @@ impl<'a> Turn<'a> {
         self.conn.outbox.count(&mut held.queue, limits);
         let zxid = held.replica.tree().last_zxid();
         tally.report_to_connection(&mut held.queue, zxid, self.now);
+        let is_hint_due = held.replica.take_keeper_hint();
         drop(held);
+        if is_hint_due {
+            tracing::info!(target: LOG_TARGET, "a client has asked for ClickHouse Keeper's extensions, and continues without them; keeper.enable=true offers them");
+        }
         if let Some((excess, path, sizes)) = long_reply {
             self.report_oversized(excess, frame.op, path, sizes);
         }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
-use zebu_node::{Close, ConnId, Connection, SessionHandle};
+use zebu_node::{Close, ConnId, Connection, KeeperOffer, SessionHandle};
 use zebu_proto::client::ConnectResponse;
 use zebu_proto::{Id, Millis, SessionId, Value, WallMillis};
 use zebu_tls::Records;
@@ -51,6 +51,8 @@ pub(crate) struct Conn {
     pub(crate) is_choked: AtomicBool,
     /// Tracks this client's share of the server-wide limit on large requests in flight.
     pub(crate) large: LargeShare,
+    /// The greatest [`KeeperOffer`] that the client has read. The lock of the tree orders the accesses that matter.
+    keeper_offer: AtomicU8,
     close: AtomicU8,
     /// Whether a write to the socket has failed.
     has_no_output: AtomicBool,
@@ -128,6 +130,7 @@ impl Conn {
             is_paused: AtomicBool::new(false),
             is_choked: AtomicBool::new(false),
             large,
+            keeper_offer: AtomicU8::new(KeeperOffer::Nothing as u8),
             close: AtomicU8::new(OPEN),
             has_no_output: AtomicBool::new(false),
             awaits_session_since: AtomicU64::new(0),
@@ -301,6 +304,16 @@ impl Connection for ConnHandle {
 
     fn session(&self) -> SessionId {
         self.session.get().map_or(SessionId::NONE, |handle| handle.id())
+    }
+
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        self.0.keeper_offer.fetch_max(offer as u8, Ordering::Relaxed);
+    }
+
+    fn keeper_offer(&self) -> KeeperOffer {
+        let noted = self.0.keeper_offer.load(Ordering::Relaxed);
+        let mut offers = [KeeperOffer::Reads, KeeperOffer::Writes].into_iter();
+        offers.find(|offer| *offer as u8 == noted).unwrap_or_default()
     }
 }
 

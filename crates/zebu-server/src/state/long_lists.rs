@@ -1,13 +1,15 @@
 //! Reads long child lists in several steps, so that the tree is never locked for long.
 //!
 //! If several connections request the children of the same node, the list is built only once and all replies share it.
+//! ClickHouse Keeper's lists depend on who asks, so each request builds its own, and few do so at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use zebu_node::Listing;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zebu_node::{Listing, LongRead};
 use zebu_proto::Millis;
 
 /// Maximum number of tree entries to scan for children before releasing the tree lock. Such a scan takes a few hundred
@@ -17,9 +19,32 @@ const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
 
-/// Child lists that are being read or were read recently, keyed by parent path.
-#[derive(Default)]
-pub(crate) struct LongLists(Mutex<BTreeMap<String, Arc<LongList>>>);
+/// Maximum number of requests that build lists of their own. Until a list is in a reply, no other limit counts its memory.
+const OWN_LISTS_MAX: usize = 2;
+
+/// Child lists that are being read or were read recently.
+pub(crate) struct LongLists {
+    /// By the path of the parent.
+    shared: Mutex<BTreeMap<String, Arc<LongList>>>,
+    turns: Arc<Semaphore>,
+}
+
+impl Default for LongLists {
+    fn default() -> Self {
+        Self {
+            shared: Mutex::default(),
+            turns: Arc::new(Semaphore::new(OWN_LISTS_MAX)),
+        }
+    }
+}
+
+/// The lists of one request.
+pub(crate) struct OwnLists {
+    /// See [`LongList::generation`].
+    pub(crate) generation: u64,
+    pub(crate) read: LongRead,
+    _turn: OwnedSemaphorePermit,
+}
 
 pub(crate) struct LongList {
     /// Identifies the tree that the child names come from. The number changes whenever the server replaces its whole
@@ -41,7 +66,7 @@ impl LongLists {
                 listing: Mutex::new(Listing::new(PORTION)),
             })
         };
-        let mut lists = self.0.lock();
+        let mut lists = self.shared.lock();
         let list = lists.entry(path).or_insert_with(new);
         if list.generation != generation {
             *list = new();
@@ -50,10 +75,19 @@ impl LongLists {
         list.clone()
     }
 
+    /// Begins the lists of one request, unless too many others are being built.
+    pub(crate) fn begin_own(&self, generation: u64) -> Option<Box<OwnLists>> {
+        Some(Box::new(OwnLists {
+            _turn: self.turns.clone().try_acquire_owned().ok()?,
+            generation,
+            read: LongRead::new(PORTION),
+        }))
+    }
+
     /// Removes child lists that have not been used for a while.
     pub(crate) fn forget_unused(&self, now: Millis) {
         let mut unused = Vec::new();
-        self.0.lock().retain(|_, list| {
+        self.shared.lock().retain(|_, list| {
             let is_used = now.since(Millis(list.used.load(Ordering::Relaxed))) < KEPT_MS;
             if !is_used {
                 unused.push(list.clone());

@@ -16,7 +16,7 @@ const DELETIONS_MAX: usize = 256;
 /// Bytes that a closeSession transaction needs for each path, besides the path: its length.
 const LISTED_BYTES: usize = 4;
 /// Bytes that a multi needs for each deletion, besides the path: the type and two lengths.
-const DELETION_BYTES: usize = 12;
+pub(super) const DELETION_BYTES: usize = 12;
 
 impl Pending {
     /// Returns the transaction that creates a session.

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, SetWatches, WatcherType};
+use zebu_proto::client::{
+    AddWatchMode, CreateRequest, MultiOp, MultiRequest, ReadKind, ReadRequest, Request, SetWatches, WatcherType,
+};
 use zebu_proto::{Acl, AclList, OpCode, Perms, RequestedAcl, Zxid};
 
 use crate::cursor::Cursor;
@@ -239,11 +241,16 @@ fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'s
 }
 
 fn read_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
-    if is_set(cursor) {
-        MultiOp::GetData { path }
+    let kind = if is_set(cursor) {
+        ReadKind::GetData
     } else {
-        MultiOp::GetChildren { path }
-    }
+        ReadKind::GetChildren
+    };
+    MultiOp::Read(ReadRequest {
+        path,
+        watch: false,
+        kind,
+    })
 }
 
 fn set_watches(cursor: &mut Cursor<'_>) -> SetWatches<'static> {

@@ -8,9 +8,9 @@ use super::*;
 use crate::SessionId;
 use crate::quorum::{ConfigVersion, ElectionMessage, LeaderMessage, LearnerMessage, PROTOCOL_VERSION};
 
-const RANGES: [Range<i64>; 8] = [ROOM, TREE, TERMS, DOUBTER, PAUSE, DRAIN, SUCCESSOR, BEAT];
+const RANGES: [Range<i64>; 9] = [ROOM, KEEPER_WRITES, TREE, TERMS, DOUBTER, PAUSE, DRAIN, SUCCESSOR, BEAT];
 
-const CAPABILITIES: [(Capability, i32); 7] = [
+const CAPABILITIES: [(Capability, i32); 8] = [
     (Capability::AsksToDrain, 0x1_0080),
     (Capability::ComparesTrees, 0x1_0200),
     (Capability::HoldsClients, 0x1_0400),
@@ -18,6 +18,7 @@ const CAPABILITIES: [(Capability, i32); 7] = [
     (Capability::JoinsHandovers, 0x1_1000),
     (Capability::ExchangesBeats, 0x1_2000),
     (Capability::ReportsRoom, 0x1_4000),
+    (Capability::ForwardsKeeperWrites, 0x1_8000),
 ];
 
 const PLAIN: LearnerInfo = LearnerInfo::new(Sid(5), ConfigVersion(9));
@@ -97,6 +98,7 @@ fn signals_keep_their_bytes() {
         (room(Shortage::Memory, true, false), "8000000000000005"),
         (room(Shortage::Disk, false, true), "800000000000000a"),
         (room(Shortage::Exhausted, true, true), "800000000000000f"),
+        (Signal::KeeperWrites, "8080000000000000"),
         (Signal::Tree(TreeSignal::Question), "8200000000000000"),
         (Signal::Tree(TreeSignal::Agreed), "8200000000000001"),
         (Signal::Tree(TreeSignal::AgreedAgainstLeader), "8200000000000002"),

@@ -1,6 +1,8 @@
 //! Shorthand constructors for requests.
 
-use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, WatcherType};
+use zebu_proto::client::{
+    AddWatchMode, CreateRequest, MultiOp, MultiRequest, ReadKind, ReadRequest, Request, WatcherType,
+};
 use zebu_proto::{AclList, OpCode, RequestedAcl};
 
 use super::path;
@@ -152,9 +154,17 @@ pub(super) fn set_data_element<'a>(node: &'a str, data: Option<&'a [u8]>, versio
 }
 
 pub(super) fn get_data_element(node: &str) -> MultiOp<'_> {
-    MultiOp::GetData { path: path(node) }
+    MultiOp::Read(ReadRequest {
+        path: path(node),
+        watch: false,
+        kind: ReadKind::GetData,
+    })
 }
 
 pub(super) fn get_children_element(node: &str) -> MultiOp<'_> {
-    MultiOp::GetChildren { path: path(node) }
+    MultiOp::Read(ReadRequest {
+        path: path(node),
+        watch: false,
+        kind: ReadKind::GetChildren,
+    })
 }

@@ -9,9 +9,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zebu_node::encode_multi_error;
-use zebu_proto::client::{
-    LostWatches, MultiHeader, MultiOp, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head,
-};
+use zebu_proto::client::{LostWatches, MultiHeader, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head};
 use zebu_proto::jute::Reader;
 use zebu_proto::{ErrorCode, OpCode};
 use zebu_tree::Tree;
@@ -55,7 +53,8 @@ impl Turn<'_> {
         let known = header
             .ok()
             .and_then(|header| Some((header, OpCode::from_i32(header.op)?)));
-        let Some((header, op)) = known.filter(|(_, op)| op.is_client_request()) else {
+        let Some((header, op)) = known.filter(|(_, op)| op.is_client_request() && !self.is_switched_off(op.code()))
+        else {
             return Break(self.close_for_length(len));
         };
         if gate::lacks_required_id(&self.shared.config, &self.ids) {
@@ -194,10 +193,14 @@ pub(super) fn path_of_long_reply(tree: &Tree, request: &RequestFrame<'_>) -> Opt
     let Ok(Request::MultiRead(multi)) = Request::decode(op, request.body) else {
         return path_in_head(op, request.body).map(Into::into);
     };
-    let sizes = multi.ops.iter().filter_map(|element| match element {
-        MultiOp::GetData { path } => Some((tree.node(path)?.data().len(), path)),
-        MultiOp::GetChildren { path } => Some((tree.node(path)?.children_count() as usize * NAME_BYTES, path)),
-        _ => None,
+    let sizes = multi.ops.iter().filter_map(|element| {
+        let node = tree.node(element.path())?;
+        let bytes = match element.op() {
+            OpCode::Exists => 0,
+            OpCode::GetData => node.data().len(),
+            _ => node.children_count() as usize * NAME_BYTES,
+        };
+        Some((bytes, element.path()))
     });
-    sizes.max().map(|(_, path)| path.clone().into_owned())
+    sizes.max().map(|(_, path)| path.to_owned())
 }

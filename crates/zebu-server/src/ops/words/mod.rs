@@ -25,6 +25,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zebu_config::FourLetterWords;
 use zebu_node::Close;
+use zebu_proto::client::keeper::API_VERSION_TEXT;
 use zebu_proto::jute::Write as _;
 
 use crate::connection::conn::Conn;
@@ -36,6 +37,7 @@ pub(crate) mod connections;
 pub(crate) mod dump;
 pub(crate) mod environment;
 pub(crate) mod files;
+pub(crate) mod keeper;
 pub(crate) mod overview;
 pub(crate) mod watches;
 
@@ -65,6 +67,8 @@ pub(crate) enum Word {
     Wchc,
     Wchp,
     Wchs,
+    /// One of ClickHouse Keeper's words, which exist only with `keeper.enable`.
+    Keeper(keeper::Word),
     /// The bytes telnet sends when the user presses Ctrl-C.
     TelnetClose,
 }
@@ -117,6 +121,7 @@ impl Word {
             Self::Wchc => "wchc",
             Self::Wchp => "wchp",
             Self::Wchs => "wchs",
+            Self::Keeper(word) => word.name(),
             Self::TelnetClose => "telnet close",
         }
     }
@@ -198,7 +203,7 @@ async fn until_closed(conn: &Conn) {
 /// Returns the refusal message for a four-letter word, or `None` if the server will run the command.
 fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Option<String> {
     let name = word.name();
-    if !allowed.allows(name) && !is_telnet_close_allowed(allowed, word) {
+    if !allowed.allows(name) && !matches!(word, Word::Keeper(_)) && !is_telnet_close_allowed(allowed, word) {
         return Some(format!("{name} is not executed because it is not in the whitelist.\n"));
     }
     let is_refused = !serves_clients && word.needs_service();
@@ -276,6 +281,9 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<St
             let conn = conn.clone();
             on_another_thread(turn, shared, move |shared| dump::dump(shared, &sessions, &conn)).await?
         }
+        Word::Keeper(keeper::Word::Apiv) => API_VERSION_TEXT.into(),
+        Word::Keeper(keeper::Word::Ftfl) => keeper::flags(shared),
+        Word::Keeper(keeper::Word::Lgif) => assemble(&desk.files, shared, keeper::log_positions).await?,
         Word::TelnetClose => return None,
     })
 }

@@ -107,7 +107,8 @@ impl Recorder {
         changes: impl Iterator<Item = (OpCode, &'a [u8])>,
         write: impl FnMut(&mut Vec<u8>),
     ) {
-        let is_it = |asked: &Asked| asked.xid == applied.xid && (applied.is_refusal || asked.op == applied.op);
+        let is_it =
+            |asked: &Asked| asked.xid == applied.xid && (applied.is_refusal || asked.op.logged_as() == applied.op);
         self.finish(session, is_it, |lines, client, asked, target| {
             match applied.is_failure {
                 true => write_failure(lines, client, asked, target),
@@ -152,9 +153,16 @@ fn write_success<'a>(
         }
         return;
     }
-    for (at, (op, path)) in changes.enumerate() {
+    let mut at = 0;
+    for (op, path) in changes {
         let (op, mode) = match asked.op {
-            OpCode::Multi => (op, asked.mode_in_multi(at)),
+            OpCode::Multi => {
+                let (requested, mode) = asked.element(at).unwrap_or((op, None));
+                at += usize::from(requested.ends_with(op));
+                (op, mode)
+            }
+            // Only the transaction shows what has changed, if anything.
+            requested if requested.is_keeper_write() => (op, asked.mode),
             _ => (asked.op, asked.mode),
         };
         write_change(lines, client, op, path, mode);

@@ -49,20 +49,20 @@ pub(super) struct Asked {
 struct More {
     /// The client's identities, if they have changed since the previous request.
     ids: Option<Arc<[Id]>>,
-    /// For a multi request, the create mode of each operation; `None` for operations other than create.
-    modes: Vec<Option<CreateMode>>,
+    /// For a multi request, the opcode of each operation, and its mode if it is a create.
+    elements: Vec<(OpCode, Option<CreateMode>)>,
 }
 
 impl Asked {
     /// Returns whether the request contains the exact path of the node that it changes. For example, a sequential
     /// create does not, because the server appends a number to the requested path.
     pub(super) fn has_final_path(&self) -> bool {
-        self.has_path && !self.mode.is_some_and(CreateMode::is_sequential)
+        self.has_path && !self.op.is_keeper_write() && !self.mode.is_some_and(CreateMode::is_sequential)
     }
 
-    /// Returns the create mode of the operation at index `at` in a multi request.
-    pub(super) fn mode_in_multi(&self, at: usize) -> Option<CreateMode> {
-        self.more.as_ref()?.modes.get(at).copied().flatten()
+    /// Returns the opcode and the create mode of the operation at index `at` in a multi request.
+    pub(super) fn element(&self, at: usize) -> Option<(OpCode, Option<CreateMode>)> {
+        self.more.as_ref()?.elements.get(at).copied()
     }
 }
 
@@ -93,7 +93,7 @@ impl Session {
         let before = self.targets.len();
         let mut target = None;
         match op {
-            OpCode::Multi => more.get_or_insert_default().modes = read_modes(frame.body).unwrap_or_default(),
+            OpCode::Multi => more.get_or_insert_default().elements = read_elements(frame.body).unwrap_or_default(),
             OpCode::Reconfig => {}
             // If the request cannot be decoded, its audit line has no znode path.
             _ => target = read_target(op, frame.body, &mut self.targets).ok(),
@@ -157,14 +157,14 @@ impl Session {
     }
 }
 
-/// Reads the create mode of each operation in a multi request; `None` for operations other than create.
-fn read_modes(body: &[u8]) -> Result<Vec<Option<CreateMode>>, DecodeError> {
+/// Reads the opcode of each operation in a multi request, and its mode if it is a create.
+fn read_elements(body: &[u8]) -> Result<Vec<(OpCode, Option<CreateMode>)>, DecodeError> {
     let multi = MultiRequest::decode(OpCode::Multi, &mut Reader::new(body))?;
     let mode = |op: &MultiOp<'_>| match op {
         MultiOp::Create(create) => CreateMode::from_flags(create.flags),
         _ => None,
     };
-    Ok(multi.ops.iter().map(mode).collect())
+    Ok(multi.ops.iter().map(|op| (op.op(), mode(op))).collect())
 }
 
 /// Parses the body of a write request, and appends the znode path to `out` in audit log format. Also appends the create
@@ -185,8 +185,8 @@ fn read_target(op: OpCode, body: &[u8], out: &mut Vec<u8>) -> Result<Option<Crea
             reader.buffer("data")?;
             reader.int("version")?;
         }
-        OpCode::Delete => {
-            reader.int("version")?;
+        OpCode::Delete | OpCode::RemoveRecursive | OpCode::TryRemove => {
+            reader.int("version or limit")?;
         }
         OpCode::SetAcl => {
             acl = Some(RequestedAcl::decode(reader)?);

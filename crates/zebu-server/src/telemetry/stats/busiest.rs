@@ -183,7 +183,7 @@ fn draw_next_sample(now: Millis) -> u64 {
 }
 
 /// Calls `found` with the path of a request, or with each path of a multi.
-fn for_each_path(op: OpCode, body: &[u8], mut found: impl FnMut(&str)) {
+fn for_each_path(op: OpCode, body: &[u8], found: impl FnMut(&str)) {
     if !matches!(op, OpCode::Multi | OpCode::MultiRead) {
         // Every other request that has a path begins with it.
         let first = split_text(body).and_then(|(text, _)| str::from_utf8(text).ok());
@@ -192,16 +192,7 @@ fn for_each_path(op: OpCode, body: &[u8], mut found: impl FnMut(&str)) {
     let Ok(Request::Multi(multi) | Request::MultiRead(multi)) = Request::decode(op, body) else {
         return;
     };
-    for part in &multi.ops {
-        match part {
-            MultiOp::Create(create) => found(&create.path),
-            MultiOp::Delete { path, .. }
-            | MultiOp::SetData { path, .. }
-            | MultiOp::Check { path, .. }
-            | MultiOp::GetData { path }
-            | MultiOp::GetChildren { path } => found(path),
-        }
-    }
+    multi.ops.iter().map(MultiOp::path).for_each(found);
 }
 
 fn top_of(path: &str) -> &str {

@@ -119,11 +119,14 @@ impl<'a> Collected<'a> {
     pub(crate) fn add_read(&mut self, to: &Namespaces, op: i32, request: &'a [u8], frame_bytes: usize) {
         /// Size of a reply's length prefix and header.
         const HEAD_BYTES: usize = 20;
-        const COUNTED: [i32; 4] = [
+        const COUNTED: [i32; 7] = [
             OpCode::GetData.code(),
             OpCode::Exists.code(),
             OpCode::GetChildren.code(),
             OpCode::GetChildren2.code(),
+            OpCode::FilteredList.code(),
+            OpCode::ListWithStatAndData.code(),
+            OpCode::ListRecursive.code(),
         ];
         let is_counted = COUNTED.contains(&op);
         // The reply to a refused read has no body.

@@ -147,16 +147,20 @@ impl OpCounts {
 const fn op_place(op: OpCode) -> Option<usize> {
     Some(match op {
         OpCode::AddWatch => 0,
-        OpCode::Check => 1,
+        OpCode::Check | OpCode::CheckNotExists | OpCode::CheckStat => 1,
         OpCode::CheckWatches => 2,
         OpCode::CloseSession => 3,
-        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => 4,
+        OpCode::Create | OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl | OpCode::CreateIfNotExists => 4,
         OpCode::CreateSession => 5,
-        OpCode::Delete | OpCode::DeleteContainer => 6,
+        OpCode::Delete | OpCode::DeleteContainer | OpCode::RemoveRecursive | OpCode::TryRemove => 6,
         OpCode::Exists => 7,
         OpCode::GetAcl => 8,
         OpCode::GetAllChildrenNumber => 9,
-        OpCode::GetChildren | OpCode::GetChildren2 => 10,
+        OpCode::GetChildren
+        | OpCode::GetChildren2
+        | OpCode::FilteredList
+        | OpCode::ListWithStatAndData
+        | OpCode::ListRecursive => 10,
         OpCode::GetData => 11,
         OpCode::GetEphemerals => 12,
         OpCode::Multi => 13,

@@ -6,19 +6,23 @@ use core::ops::DerefMut;
 use core::sync::atomic::{AtomicI64, Ordering};
 
 use zebu_proto::client::{
-    AddWatchMode, EventType, LostWatch, LostWatches, LostWatchesPosition, MultiHeader, MultiOp, MultiRequest,
-    ReplyHeader, Request,
+    AddWatchMode, EventType, ListFilter, LostWatch, LostWatches, LostWatchesPosition, MultiHeader, ReadKind,
+    ReadRequest, ReplyHeader, Request,
 };
 use zebu_proto::jute::{DecodeError, Write};
 use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid};
 use zebu_tree::{LONG_LIST, Listing, NodeView, Tree, access};
 
+use self::keeper::Keeper;
 use crate::auth;
 use crate::connection::Connection;
 use crate::lease::Leases;
 use crate::output::Rope;
 use crate::room::MemoryShares;
 use crate::watch::{WatchMode, WatchTable, event_frame};
+
+mod keeper;
+pub(crate) mod many;
 
 /// This server's copy of the tree, as of the last applied transaction.
 pub struct Replica {
@@ -31,6 +35,7 @@ pub struct Replica {
     leases: Leases,
     /// Bounds the watches that readers add.
     memory: MemoryShares,
+    keeper: Keeper,
 }
 
 /// Gives readers access to the watches.
@@ -58,19 +63,6 @@ pub enum After {
     /// The connection is closed after the reply is sent.
     Close,
 }
-
-/// Limit on the bytes copied into a multiRead reply, as a multiple of the maximum frame length.
-///
-/// Without a limit, a small request could exhaust the server's memory by reading the same znode many times. The largest
-/// result in the reply is exempt, because the client could fetch it with a plain getChildren anyway.
-///
-/// Java ZooKeeper has no such limit. It can run out of memory building a reply that its own clients would, by default,
-/// reject as too long.
-const MULTI_READ_FACTOR: usize = 4;
-
-/// Maximum length of a multiRead reply. The length is checked only after each result is appended, so a reply can
-/// briefly exceed this limit. The limit is therefore well below the longest possible frame (`i32::MAX` bytes).
-const MULTI_READ_BYTES_MAX: usize = 1 << 30;
 
 /// Maximum number of watches re-registered per call to `Replica::read_set_watches`. The call blocks writes, so this
 /// limit keeps it under a millisecond, even if the table holds millions of watches.
@@ -119,6 +111,7 @@ impl Replica {
             led_from: AtomicI64::new(0),
             leases: Leases::new(),
             memory: MemoryShares::UNLIMITED,
+            keeper: Keeper::off(),
         }
     }
 
@@ -205,7 +198,7 @@ impl Replica {
         out: &mut Rope,
     ) -> After {
         let zxid = self.tree.last_zxid();
-        let Some(op) = OpCode::from_i32(op).filter(|op| op.is_client_request() && !op.is_write()) else {
+        let Some(op) = OpCode::from_i32(op).filter(|op| self.knows(*op) && !op.is_write()) else {
             // The reply to an unknown operation has zxid −1.
             out.reply(ReplyHeader::error(xid, Zxid(-1), ErrorCode::Unimplemented), |_| {});
             return After::Close;
@@ -238,11 +231,15 @@ impl Replica {
     /// znode has too many children to read in one call.
     #[must_use]
     pub fn list_bytes(&self, op: i32, body: &[u8], bytes_max: usize) -> Option<usize> {
-        let Some(op @ (OpCode::GetChildren | OpCode::GetChildren2 | OpCode::GetAcl)) = OpCode::from_i32(op) else {
+        let Some(op) = OpCode::from_i32(op).filter(|op| op.has_listing()) else {
             return Some(0);
         };
-        let Ok(Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. } | Request::GetAcl { path }) =
-            Request::decode(op, body)
+        let Ok(
+            Request::GetChildren { path, .. }
+            | Request::GetChildren2 { path, .. }
+            | Request::GetAcl { path }
+            | Request::KeeperRead(ReadRequest { path, .. }),
+        ) = Request::decode(op, body)
         else {
             return Some(0);
         };
@@ -264,14 +261,24 @@ impl Replica {
     /// Pass such requests to [`Replica::read_long_list`].
     #[must_use]
     pub fn long_list(&self, op: i32, body: &[u8]) -> Option<String> {
-        let op = OpCode::from_i32(op).filter(|op| matches!(op, OpCode::GetChildren | OpCode::GetChildren2))?;
-        let (Request::GetChildren { path, .. } | Request::GetChildren2 { path, .. }) =
-            Request::decode(op, body).ok()?
-        else {
-            return None;
-        };
+        let (path, _) = self.plain_list(op, body)?;
         let node = self.tree.node(&path)?;
         (node.children_count() > LONG_LIST).then(|| path.into_owned())
+    }
+
+    /// If the request asks for the names of all children of one node, returns its path and its watch flag.
+    fn plain_list<'a>(&self, op: i32, body: &'a [u8]) -> Option<(Cow<'a, str>, bool)> {
+        let op = OpCode::from_i32(op).filter(|op| op.has_listing() && self.knows(*op))?;
+        match Request::decode(op, body).ok()? {
+            Request::GetChildren { path, watch }
+            | Request::GetChildren2 { path, watch }
+            | Request::KeeperRead(ReadRequest {
+                path,
+                watch,
+                kind: ReadKind::FilteredList(ListFilter::All),
+            }) => Some((path, watch)),
+            _ => None,
+        }
     }
 
     /// Like [`Replica::read`], but spreads the work of listing many children over several calls. Use this when
@@ -291,8 +298,7 @@ impl Replica {
         listing: &mut Listing,
         out: &mut Rope,
     ) -> bool {
-        let request = OpCode::from_i32(op).and_then(|op| Request::decode(op, body).ok());
-        if let Some(Request::GetChildren { path, watch } | Request::GetChildren2 { path, watch }) = &request
+        if let Some((path, watch)) = &self.plain_list(op, body)
             && let Ok(node) = self.readable(reader, path)
         {
             if !listing.update(&node) {
@@ -310,7 +316,7 @@ impl Replica {
             out.reply(ReplyHeader::ok(xid, self.tree.last_zxid()), |out| {
                 out.length(node.children_count() as usize);
                 listing.encode(out);
-                if matches!(request, Some(Request::GetChildren2 { .. })) {
+                if op != OpCode::GetChildren.code() {
                     node.stat().encode(out);
                 }
             });
@@ -331,8 +337,13 @@ impl Replica {
         let ok = ReplyHeader::ok(xid, self.tree.last_zxid());
         match request {
             Request::Ping => out.reply(ReplyHeader { xid: Xid::PING, ..ok }, |_| {}),
+            Request::GetData { path, .. } | Request::Exists { path, .. } if self.announces(path) => {
+                out.reply(ok, |out| self.announce(reader.conn, request.op(), path, out));
+            }
             Request::GetData { path, watch } => {
-                let node = self.readable(reader, path)?;
+                let node = self
+                    .readable(reader, path)
+                    .inspect_err(|_| self.keeper.note_miss(path))?;
                 if *watch {
                     self.with_room(watches, reader)?
                         .add_data(reader.conn, path, WatchMode::Standard);
@@ -370,15 +381,8 @@ impl Replica {
                 });
             }
             Request::Sync { path } => out.reply(ok, |out| out.optional_string(path.as_deref())),
-            Request::MultiRead(multi) => {
-                let mark = out.mark();
-                let copied_max = MULTI_READ_FACTOR.saturating_mul(self.tree.settings().txn_bytes_max);
-                let mut is_whole = true;
-                out.reply(ok, |out| is_whole = self.multi_read(reader, multi, copied_max, out));
-                if !is_whole {
-                    out.rollback(&mark);
-                    return Err(ErrorCode::BadArguments);
-                }
+            Request::MultiRead(_) | Request::KeeperRead(_) => {
+                self.read_many(watches, reader, xid, request, &[], out)?
             }
             Request::GetEphemerals { prefix } => {
                 let prefix = prefix.as_deref().unwrap_or_default();
@@ -436,6 +440,7 @@ impl Replica {
             | Request::SetAcl { .. }
             | Request::CloseSession
             | Request::Multi(_)
+            | Request::KeeperWrite(_)
             | Request::Reconfig { .. } => return Err(ErrorCode::MarshallingError),
         }
         Ok(())
@@ -508,51 +513,6 @@ impl Replica {
             Err(_) => Cow::Owned(access::masked(node.acl())),
         };
         Ok((acl, node))
-    }
-
-    /// Appends the results of a multiRead to `out`. Returns `false` if the reply exceeds either of these limits:
-    ///
-    /// - `MULTI_READ_BYTES_MAX` limits the total length.
-    /// - `copied_max` limits the bytes that are copied rather than shared with the tree. The largest result is exempt,
-    ///   because the client could fetch it with an ordinary read anyway.
-    fn multi_read<C>(
-        &self,
-        reader: &Reader<'_, C>,
-        multi: &MultiRequest<'_>,
-        copied_max: usize,
-        out: &mut Rope,
-    ) -> bool {
-        let (before, copied_before) = (out.len(), out.copied());
-        let mut longest = 0;
-        for op in &multi.ops {
-            let element_start = out.copied();
-            let (MultiOp::GetData { path } | MultiOp::GetChildren { path }) = op else {
-                continue;
-            };
-            let header = MultiHeader {
-                kind: op.op().code(),
-                done: false,
-                err: 0,
-            };
-            match self.readable(reader, path) {
-                Err(error) => encode_multi_error(error.code(), out),
-                Ok(node) => {
-                    header.encode(out);
-                    if matches!(op, MultiOp::GetData { .. }) {
-                        out.value(node.data());
-                        node.stat().encode(out);
-                    } else {
-                        encode_children(&node, out);
-                    }
-                }
-            }
-            longest = longest.max(out.copied() - element_start);
-            if out.copied() - copied_before - longest > copied_max || out.len() - before > MULTI_READ_BYTES_MAX {
-                return false;
-            }
-        }
-        MultiHeader::END.encode(out);
-        true
     }
 
     /// Re-registers the next batch of watches for a client that has reconnected, and advances `position` past that
