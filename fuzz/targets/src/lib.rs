@@ -9,7 +9,9 @@
 
 pub mod access;
 pub mod certificate_chain;
+pub mod compressed_block;
 pub mod config;
+pub mod dialect;
 pub mod election_message;
 pub mod epoch_files;
 pub mod handshake;
@@ -55,8 +57,16 @@ pub const TARGETS: &[Target] = &[
         run: certificate_chain::run,
     },
     Target {
+        name: "compressed_block",
+        run: compressed_block::run,
+    },
+    Target {
         name: "config",
         run: config::run,
+    },
+    Target {
+        name: "dialect",
+        run: dialect::run,
     },
     Target {
         name: "election_message",

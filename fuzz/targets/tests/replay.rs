@@ -109,7 +109,9 @@ macro_rules! replays {
 replays! {
     access
     certificate_chain
+    compressed_block
     config
+    dialect
     election_message
     epoch_files
     handshake

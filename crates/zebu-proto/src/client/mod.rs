@@ -8,6 +8,7 @@
 //! | later, server to client | [`ReplyHeader`], then a [`response`] record, absent on error |
 
 mod connect;
+pub mod dialect;
 mod event;
 mod frame;
 mod head;
