@@ -15,17 +15,20 @@ use tokio::net::tcp::OwnedReadHalf;
 use zebu_node::{Close, ConnId};
 use zebu_tls::Records;
 
+use self::dialect::Untranslated;
 use crate::clients::handshake;
 use crate::clients::requests::{Flow, Handled, Requests};
 use crate::connection::accepted::{Accepted, DRAIN_TIMEOUT, LINGER_TIMEOUT, prepare};
 use crate::connection::admission::Place;
 use crate::connection::conn::{Conn, ConnHandle};
-use crate::connection::limits::{PARTIAL_BYTES_MIN, Reserved, Reserving};
+use crate::connection::limits::{FrameRoom, PARTIAL_BYTES_MIN, Reserved, Reserving};
 use crate::connection::outbox::Flushed;
 use crate::ops::words;
 use crate::state::events::NodeEvent;
 use crate::state::shared::Shared;
 use crate::state::thread::PanicGuard;
+
+mod dialect;
 
 const LOG_TARGET: &str = "zebu_server::client";
 
@@ -78,6 +81,8 @@ struct Incoming {
     /// Whether the last read was so large that more data may be waiting. If so, this connection yields before reading
     /// again, so that it does not starve other connections.
     has_received_much: bool,
+    /// The bytes that come before the input buffer, if the client speaks a dialect.
+    untranslated: Option<Box<Untranslated>>,
 }
 
 /// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
@@ -87,6 +92,32 @@ enum Room {
     Awaited(Reserving),
     /// Memory is reserved, so the whole frame can be received.
     Reserved(Reserved),
+}
+
+impl Room {
+    /// Reserves `bytes`, or joins the queue for them.
+    fn ask(budget: &Arc<FrameRoom>, bytes: usize) -> Box<Self> {
+        Box::new(match budget.try_reserve(bytes) {
+            Some(reserved) => Self::Reserved(reserved),
+            None => Self::Awaited(budget.reserve(bytes)),
+        })
+    }
+
+    /// Returns the size of the reservation, or `None` while it is awaited.
+    const fn reserved_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Reserved(reserved) => Some(reserved.bytes),
+            Self::Awaited(_) => None,
+        }
+    }
+
+    /// Waits until the memory is reserved. This is cancel-safe: if the future is dropped, the request keeps its place
+    /// in the queue for memory.
+    async fn wait(&mut self) {
+        if let Self::Awaited(reserving) = self {
+            *self = Self::Reserved(reserving.await);
+        }
+    }
 }
 
 impl Client {
@@ -282,7 +313,12 @@ impl Client {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
                 self.conn.outbox.give_up(&self.shared.clients.limits);
                 match flow {
-                    Flow::Read => flow = read_with_room(&mut self.read_half, &self.conn, &mut self.incoming).await,
+                    Flow::Read => {
+                        flow = read_with_room(&mut self.read_half, &self.conn, &mut self.incoming).await;
+                        if self.incoming.has_received_much {
+                            tokio::task::yield_now().await;
+                        }
+                    }
                     Flow::Wait => {
                         flow = self.incoming.resume();
                         if flow == Flow::Wait {
@@ -334,6 +370,7 @@ impl Incoming {
             reported_kept: 0,
             room: None,
             has_received_much: false,
+            untranslated: None,
         }
     }
 
@@ -353,6 +390,17 @@ impl Incoming {
     fn receive(&mut self, bytes: &[u8]) -> Flow {
         self.has_received_much = bytes.len() >= MUCH_BYTES;
         self.shared.stats.received_bytes.add(bytes.len() as u64);
+        match &mut self.untranslated {
+            None => self.take(bytes),
+            Some(untranslated) => {
+                untranslated.push(bytes);
+                self.translate()
+            }
+        }
+    }
+
+    /// Handles the next bytes of ordinary frames.
+    fn take(&mut self, bytes: &[u8]) -> Flow {
         if self.kept.is_empty() {
             let (used, flow) = self.handle(bytes);
             self.kept.extend_from_slice(&bytes[used..]);
@@ -382,23 +430,23 @@ impl Incoming {
     /// Updates the server's count of buffered request bytes, and reserves memory if a large request is arriving. `used`
     /// is the number of bytes that have just been processed.
     fn settle(&mut self, used: usize, flow: Flow) -> Flow {
-        self.shared.clients.limits.partial(self.reported_kept, self.kept.len());
-        self.reported_kept = self.kept.len();
+        let (limits, buffered) = (&self.shared.clients.limits, self.buffered_bytes());
+        limits.partial(self.reported_kept, buffered);
+        self.reported_kept = buffered;
         if used > 0 {
             self.room = None;
         }
+        if let Some(untranslated) = &mut self.untranslated {
+            untranslated.settle(&limits.blocks, self.kept.len(), (used, flow));
+        }
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
-            let (limits, bytes) = (&self.shared.clients.limits, frame_bytes(&self.kept));
+            let bytes = frame_bytes(&self.kept);
             let frames = if self.is_long(bytes) {
                 &limits.watch_frames
             } else {
                 &limits.frames
             };
-            let room = match frames.try_reserve(bytes) {
-                Some(reserved) => Room::Reserved(reserved),
-                None => Room::Awaited(frames.reserve(bytes)),
-            };
-            self.room = Some(Box::new(room));
+            self.room = Some(Room::ask(frames, bytes));
         }
         self.note_state(flow);
         flow
@@ -410,9 +458,9 @@ impl Incoming {
         // Report no incomplete request while the server itself has paused reading. Otherwise, the client could be
         // mistaken for a stalled sender.
         let is_awaited = flow == Flow::Read && !self.awaits_room();
-        let unfinished = if is_awaited { self.kept.len() } else { 0 };
+        let unfinished = if is_awaited { self.buffered_bytes() } else { 0 };
         self.conn.unfinished.store(unfinished, Ordering::Relaxed);
-        let reserved = self.reserved_bytes().unwrap_or(0);
+        let reserved = self.rooms().filter_map(Room::reserved_bytes).sum();
         self.conn.reserved.store(reserved, Ordering::Relaxed);
         let awaits_room = self.awaits_room() || self.requests.waits_for_room();
         self.conn.awaits_room.store(awaits_room, Ordering::Relaxed);
@@ -425,25 +473,35 @@ impl Incoming {
 
     /// Returns whether reading is paused because large frames on other connections use too much memory.
     fn awaits_room(&self) -> bool {
-        matches!(self.room.as_deref(), Some(Room::Awaited(_)))
+        self.rooms().any(|room| matches!(room, Room::Awaited(_)))
+    }
+
+    /// Returns the reservations for a compressed block and for a frame, as far as they are needed.
+    fn rooms(&self) -> impl Iterator<Item = &Room> {
+        let for_block = self.untranslated.as_ref().and_then(|bytes| bytes.room.as_deref());
+        for_block.into_iter().chain(self.room.as_deref())
+    }
+
+    /// Returns the number of received bytes that are held, in any form.
+    fn buffered_bytes(&self) -> usize {
+        self.kept.len() + self.untranslated.as_ref().map_or(0, |bytes| bytes.len())
     }
 
     /// Returns the number of bytes reserved for the request being received, or `None` if no memory is reserved for it.
     fn reserved_bytes(&self) -> Option<usize> {
-        match self.room.as_deref()? {
-            Room::Reserved(reserved) => Some(reserved.bytes),
-            Room::Awaited(_) => None,
-        }
+        self.room.as_deref()?.reserved_bytes()
     }
 
-    /// Waits until memory has been reserved for the request being received. This is cancel-safe: if the future is
-    /// dropped, the request keeps its place in the queue for memory.
+    /// Waits until memory has been reserved for the request being received. This is cancel-safe.
     async fn wait_for_room(&mut self) {
-        if let Some(Room::Awaited(reserving)) = self.room.as_deref_mut() {
-            let reserved = reserving.await;
-            self.room = Some(Box::new(Room::Reserved(reserved)));
-            self.note_state(Flow::Read);
+        if !self.awaits_room() {
+            return;
         }
+        let for_block = self.untranslated.as_mut().and_then(|bytes| bytes.room.as_deref_mut());
+        for room in for_block.into_iter().chain(self.room.as_deref_mut()) {
+            room.wait().await;
+        }
+        self.note_state(Flow::Read);
     }
 
     /// Returns the maximum size of the next socket read, in bytes. While the server is short of memory, a connection
@@ -452,8 +510,10 @@ impl Incoming {
         if !self.shared.clients.limits.is_crowded() {
             return READ_BYTES;
         }
-        let end = self.reserved_bytes().unwrap_or(PARTIAL_BYTES_MIN);
-        end.saturating_sub(self.kept.len()).clamp(READ_BYTES_MIN, READ_BYTES)
+        let end = self.rooms().filter_map(Room::reserved_bytes).reduce(|a, b| a + b);
+        end.unwrap_or(PARTIAL_BYTES_MIN)
+            .saturating_sub(self.buffered_bytes())
+            .clamp(READ_BYTES_MIN, READ_BYTES)
     }
 
     /// Discards the unsent output of a closed connection, and stops counting the connection toward the memory limits.
@@ -462,13 +522,19 @@ impl Incoming {
         self.shared.clients.limits.partial(self.reported_kept, 0);
         self.reported_kept = 0;
         self.room = None;
+        self.untranslated = None;
     }
 
     fn handle(&mut self, bytes: &[u8]) -> Handled {
         if self.is_new {
-            let (used, flow) = handshake::handle(&self.shared, &self.conn, bytes);
+            let mut dialect = None;
+            let (used, flow) = handshake::handle(&self.shared, &self.conn, bytes, &mut dialect);
             self.is_new = flow != Flow::Wait;
-            return (used, flow);
+            let Some(dialect) = dialect else { return (used, flow) };
+            self.untranslated
+                .insert(Untranslated::new(dialect))
+                .push(&bytes[used..]);
+            return (bytes.len(), flow);
         }
         match self.conn.session_handle() {
             Some(session) => self.requests.handle(&self.shared, &self.conn, session, bytes),
@@ -501,7 +567,10 @@ async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &m
 /// Reads from the socket once, and handles the data.
 async fn read(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
     poll_fn(|context| {
-        // First check whether the client has already ended the TLS session. Its close notification may have been read
+        if incoming.untranslated.as_ref().is_some_and(|bytes| bytes.has_more()) {
+            return Poll::Ready(incoming.translate());
+        }
+        // Check whether the client has already ended the TLS session. Its close notification may have been read
         // along with its last request, in which case no more data will arrive on the socket.
         if conn.records.as_ref().is_some_and(|records| records.lock().has_ended()) {
             return Poll::Ready(incoming.lost());

@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zebu_node::PendingConnect;
-use zebu_proto::client::ConnectRequest;
+use zebu_proto::client::dialect::Dialect;
+use zebu_proto::client::{ConnectRequest, ConnectResponse};
 use zebu_proto::{SessionId, Zxid};
 use zebu_tls::looks_like_tls;
 
@@ -24,8 +25,8 @@ const LOG_TARGET: &str = "zebu_server::handshake";
 const CONNECT_BYTES_MAX: usize = 8 << 10;
 
 /// Handles the first frame if it is complete. Returns [`Flow::Wait`] if the node thread must check the session request
-/// first.
-pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> Handled {
+/// first. If the client asks for a dialect, it is stored in `spoken`: the bytes after the frame are then in that dialect.
+pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8], spoken: &mut Option<Dialect>) -> Handled {
     let Some((first, rest)) = bytes.split_first_chunk::<4>() else {
         return (0, Flow::Read);
     };
@@ -61,10 +62,26 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
     let Some(frame) = rest.get(..len) else {
         return (0, Flow::Read);
     };
+    let asked = Dialect::of_handshake(frame);
+    let option_bytes = asked.map_or(0, Dialect::option_bytes);
+    // The options move the other fields back. The version is then misread, but only reported without a dialect.
+    let Some(frame) = rest.get(option_bytes..option_bytes + len) else {
+        return (0, Flow::Read);
+    };
     let Ok(request) = ConnectRequest::decode(frame) else {
         tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: invalid handshake");
         return (0, Flow::Closed);
     };
+    let dialect = asked.filter(|_| shared.config.keeper_enabled);
+    if dialect.is_none() && (asked.is_some() || request.protocol_version != 0) {
+        report_version(shared, conn, asked, request.protocol_version);
+        if option_bytes > 0 {
+            // Java ZooKeeper misreads this handshake, and answers the same. ClickHouse then names the version as the cause.
+            let response = ConnectResponse::invalid(request.read_only.map(|_| false));
+            conn.outbox.lock().rope.frame(|out| response.encode(out));
+            return (0, Flow::Closed);
+        }
+    }
     if shared.clients.drain.is_on() {
         tracing::debug!(target: LOG_TARGET, peer = %conn.peer, "connection closed: the server is draining");
         return (0, Flow::Closed);
@@ -89,6 +106,10 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
         password: request.password.to_vec(),
         read_only: request.read_only,
     };
+    if let Some(dialect) = dialect {
+        conn.outbox.speak(dialect);
+    }
+    *spoken = dialect;
     conn.outbox.peek().stats.received += 1;
     shared.submit(
         conn,
@@ -97,7 +118,25 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8]) -> H
             request,
         },
     );
-    (4 + len, Flow::Wait)
+    (4 + option_bytes + len, Flow::Wait)
+}
+
+/// Logs that a client asks for another version of the protocol than it gets. `asked` is its dialect, if that is known.
+fn report_version(shared: &Shared, conn: &ConnHandle, asked: Option<Dialect>, version: i32) {
+    const OFF: &str = "a client asks for a handshake of ClickHouse Keeper, which is off; set keeper.enable=true on all servers, or remove the setting from the section <zookeeper> of ClickHouse";
+    const UNKNOWN: &str = "a client asks for an unknown version of the protocol, and is answered with version 0; if it cannot connect, turn off its extensions of the protocol";
+    let (peer, setting) = (conn.peer, asked.map(Dialect::setting));
+    let (text, version) = asked.map_or((UNKNOWN, version), |dialect| (OFF, dialect.version()));
+    // The version is not part of the key, because a client can choose it freely.
+    if shared
+        .clients
+        .faults
+        .remember(peer.ip(), setting.unwrap_or(UNKNOWN), Instant::now())
+    {
+        tracing::warn!(target: LOG_TARGET, %peer, version, setting, "{text}; repetitions are logged at level debug");
+    } else {
+        tracing::debug!(target: LOG_TARGET, %peer, version, setting, "{text}");
+    }
 }
 
 /// Logs and records that a client has `seen` a higher zxid than this server. The node closes such a connection without
@@ -142,4 +181,63 @@ fn admit(shared: &Shared, conn: &ConnHandle, wanted: Wanted) -> bool {
         conn.is_renewal.store(true, Ordering::Relaxed);
     }
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use zebu_testkit::captured_log::CapturedLog;
+    use zebu_testkit::client::Handshake;
+    use zebu_testkit::socket::connect;
+    use zebu_testkit::wait::until;
+
+    use super::*;
+    use crate::{Config, Server};
+
+    #[test]
+    fn version_that_is_not_granted_is_named_once_with_the_remedy() {
+        let dir = tempfile::tempdir().unwrap();
+        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        let shared = &server.shared;
+        let mut sockets = Vec::new();
+        let mut logged = |version: i32, options: &[u8]| {
+            sockets.push(connect(server.client_address()));
+            let peer = sockets.last().unwrap().local_addr().unwrap();
+            let find = || {
+                shared
+                    .clients
+                    .conns
+                    .lock()
+                    .values()
+                    .find(|conn| conn.peer == peer)
+                    .cloned()
+            };
+            until("the connection", || find().is_some());
+            let frame = Handshake::new(30_000).frame();
+            let bytes = [&frame[..4], &version.to_be_bytes(), options, &frame[8..]].concat();
+            let (log, conn) = (CapturedLog::default(), ConnHandle(find().unwrap()));
+            tracing::subscriber::with_default(log.clone(), || handle(shared, &conn, &bytes, &mut None));
+            log.take()
+        };
+        assert_eq!(logged(0, &[]), "");
+        for (version, options, words) in [
+            (10, &[][..], ["keeper.enable=true", "use_compression"]),
+            (11, &[1], ["keeper.enable=true", "use_xid_64"]),
+            (
+                12,
+                &[1, 1],
+                ["keeper.enable=true", "pass_opentelemetry_tracing_context"],
+            ),
+            (1313, &[], ["unknown version", "1313"]),
+        ] {
+            let log = logged(version, options);
+            assert!(
+                log.starts_with("WARN") && words.iter().all(|word| log.contains(word)),
+                "{log}"
+            );
+            assert_eq!(log.lines().count(), 1, "{log}");
+            assert_eq!(logged(version, options), "");
+        }
+        assert_eq!(logged(1314, &[]), "");
+        server.stop();
+    }
 }

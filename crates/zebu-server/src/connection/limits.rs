@@ -45,6 +45,8 @@ const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
 /// Maximum total size of the large request frames that are being received at the same time. Any further large frames
 /// are left unread in their sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
+/// Maximum total size of the large compressed blocks that are being received or unpacked, with their content.
+const BLOCK_BYTES_TOTAL_MAX: usize = 128 << 20;
 /// A connection may read up to this many bytes of a request frame without reserving memory. Small requests therefore
 /// get through even when the memory budget for large frames is used up.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
@@ -77,6 +79,9 @@ pub(crate) struct Limits {
     pub(crate) frames: Arc<FrameRoom>,
     /// For `setWatches` requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
     pub(crate) watch_frames: Arc<FrameRoom>,
+    /// For compressed blocks and their content. A connection reserves here before it reserves for a frame, and never
+    /// the other way round, so no two connections wait for each other.
+    pub(crate) blocks: Arc<FrameRoom>,
     waiters: AtomicUsize,
     below: Notify,
 }
@@ -114,6 +119,7 @@ impl Limits {
             partial_bytes: AtomicUsize::new(0),
             frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
             watch_frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
+            blocks: Arc::new(FrameRoom::new(BLOCK_BYTES_TOTAL_MAX)),
             waiters: AtomicUsize::new(0),
             below: Notify::new(),
         }
@@ -130,6 +136,7 @@ impl Limits {
             partial_bytes_max,
             frames: Arc::new(FrameRoom::new(partial_bytes_max)),
             watch_frames: Arc::new(FrameRoom::new(memory.buffer(PARTIAL_BYTES_TOTAL_MAX, 16))),
+            blocks: Arc::new(FrameRoom::new(memory.buffer(BLOCK_BYTES_TOTAL_MAX, 64))),
             ..self
         }
     }
@@ -283,7 +290,7 @@ impl Limits {
 
     /// Returns the total size of the frames that wait for a reservation, in bytes.
     pub(crate) fn room_wanted(&self) -> usize {
-        self.frames.wanted() + self.watch_frames.wanted()
+        self.frames.wanted() + self.watch_frames.wanted() + self.blocks.wanted()
     }
 
     /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.

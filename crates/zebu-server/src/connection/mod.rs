@@ -4,6 +4,7 @@ pub(crate) mod accepted;
 pub(crate) mod admission;
 pub(crate) mod conn;
 pub(crate) mod connection_throttle;
+pub(crate) mod dialect;
 pub(crate) mod limits;
 pub(crate) mod outbox;
 pub(crate) mod sasl;

@@ -3,16 +3,18 @@
 use std::cell::RefCell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice, Write};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::net::tcp::OwnedWriteHalf;
 use zebu_node::{Chunk, Mark, Rope};
 use zebu_proto::Value;
+use zebu_proto::client::dialect::Dialect;
 use zebu_tls::Records;
 
+use crate::connection::dialect::Translation;
 use crate::connection::limits::Limits;
 use crate::telemetry::stats::ConnStats;
 
@@ -26,6 +28,9 @@ pub(crate) struct Outbox {
     /// TLS state for encrypting the output; `None` without TLS. Only the thread that serves the connection locks
     /// this mutex.
     records: Option<Arc<Mutex<Records>>>,
+    /// Set by the handshake if the client speaks a dialect. Only the thread that serves the connection locks this
+    /// mutex.
+    translation: OnceLock<Box<Mutex<Translation>>>,
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
     /// Number of bytes left in the piece of output that is currently being written to the socket.
@@ -119,6 +124,23 @@ impl Sink for Encrypted<'_> {
     }
 }
 
+/// Translates an outbox's output into the client's dialect.
+struct Translated<'a, S> {
+    translation: &'a mut Translation,
+    sink: S,
+}
+
+impl<S: Sink> Sink for Translated<'_, S> {
+    fn send(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.translation.send(bytes, |bytes| self.sink.send(bytes))
+    }
+
+    fn finish(&mut self) -> io::Result<()> {
+        self.translation.flush(|bytes| self.sink.send(bytes))?;
+        self.sink.finish()
+    }
+}
+
 /// Result of an attempt to write all output.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flushed {
@@ -164,12 +186,23 @@ impl Outbox {
         Self {
             socket: RwLock::new(Some(socket)),
             records,
+            translation: OnceLock::new(),
             queue: Mutex::new(queue),
             writer: Mutex::default(),
             writing: AtomicUsize::new(0),
             writes_shared: AtomicBool::new(false),
             written: AtomicU64::new(0),
         }
+    }
+
+    /// Translates all output into `dialect`. Call this before anything is queued.
+    pub(crate) fn speak(&self, dialect: Dialect) {
+        let _ = self.translation.set(Box::new(Mutex::new(Translation::new(dialect))));
+    }
+
+    /// Locks the state of the client's dialect, if it speaks one. Only the connection's thread may call this.
+    pub(crate) fn translation(&self) -> Option<MutexGuard<'_, Translation>> {
+        self.translation.get().map(|translation| translation.lock())
     }
 
     /// Locks the queue to append or read output.
@@ -297,30 +330,37 @@ impl Outbox {
     }
 
     /// Writes output on behalf of the node thread. Anything that the socket does not accept immediately is left for the
-    /// connection's task to write. On a TLS connection, the task writes everything, because encryption would take too
-    /// long on the node thread.
+    /// connection's task to write. With TLS or a dialect, the task writes everything, because encryption and
+    /// compression would take too long on the node thread.
     pub(crate) fn flush_from_node(&self, limits: &Limits) -> Flushed {
-        match self.records {
-            None => self.flush(limits),
-            Some(_) => Flushed::Blocked,
+        match (&self.records, self.translation.get()) {
+            (None, None) => self.flush(limits),
+            _ => Flushed::Blocked,
         }
     }
 
-    /// Writes output until the socket is full. On a TLS connection, only the connection's thread may call this.
+    /// Writes output until the socket is full. With TLS or a dialect, only the connection's thread may call this.
     pub(crate) fn flush(&self, limits: &Limits) -> Flushed {
         let socket = self.socket.read();
         let Some(socket) = socket.as_ref().map(Socket) else {
             return Flushed::Done;
         };
         let flushed = match &self.records {
-            None => self.flush_to(socket),
-            Some(records) => self.flush_to(Encrypted {
+            None => self.flush_in_dialect(socket),
+            Some(records) => self.flush_in_dialect(Encrypted {
                 records: &mut records.lock(),
                 socket,
             }),
         };
         self.count(&mut self.queue.lock(), limits);
         flushed.unwrap_or(Flushed::Broken)
+    }
+
+    fn flush_in_dialect(&self, sink: impl Sink) -> io::Result<Flushed> {
+        match self.translation().as_deref_mut() {
+            None => self.flush_to(sink),
+            Some(translation) => self.flush_to(Translated { translation, sink }),
+        }
     }
 
     fn flush_to(&self, mut sink: impl Sink) -> io::Result<Flushed> {
@@ -391,7 +431,9 @@ impl Outbox {
         let writer = self.writer.lock();
         let is_sent = writer.current.is_none() && self.queue.lock().rope.is_empty();
         drop(writer);
-        is_sent && self.records.as_ref().is_none_or(|records| records.lock().is_flushed())
+        is_sent
+            && self.translation().is_none_or(|translation| translation.is_flushed())
+            && self.records.as_ref().is_none_or(|records| records.lock().is_flushed())
     }
 
     /// Waits until the socket can take more bytes. Only the task that serves the connection may call this.

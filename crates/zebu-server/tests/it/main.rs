@@ -4,6 +4,7 @@
 
 mod admin;
 mod audit;
+mod dialects;
 mod doors;
 mod ending;
 mod ensemble;

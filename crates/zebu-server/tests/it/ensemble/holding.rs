@@ -10,6 +10,7 @@ use zebu_testkit::wait::until;
 
 use super::members::Members;
 use super::{code, exists};
+use crate::dialects::ALL_OPTIONS;
 use crate::oversized::{BAD_ARGUMENTS, assert_order_holds};
 
 const LONG_MS: i32 = 60_000;
@@ -62,6 +63,27 @@ fn clients_of_followers_and_observers_keep_their_logins_and_watches() {
     for client in &mut clients {
         assert_eq!(events(client), ["/all", "/once", "/all/below"]);
         assert_eq!(client.ask(&Op::set("/private", b"", -1)).err, code::OK);
+    }
+}
+
+#[test]
+fn client_in_a_dialect_gets_its_replies_and_events_after_the_hold() {
+    let mut members = Members::start(3, |config| {
+        (config.hold_clients_ms, config.keeper_enabled) = (Some(30_000), true)
+    });
+    let follower = members.follower();
+    drop(members.client(follower, LONG_MS));
+    let mut client = ALL_OPTIONS.client(members.address(follower));
+    client.ask(&Op::ExistsAndWatch("/new".into()));
+    leave_alone(&mut members, follower);
+    let xids = client.send_together(&[Op::create("/new", b""), Op::Ping, Op::Exists("/new".into())]);
+    members.start_all();
+    assert_eq!(Event::of(&client.message().unwrap()).unwrap().unwrap().path, "/new");
+    for xid in xids {
+        assert_eq!(
+            client.reply().map(|reply| (reply.xid, reply.err)),
+            Some((xid, code::OK))
+        );
     }
 }
 
