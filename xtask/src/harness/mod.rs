@@ -9,6 +9,7 @@ pub mod install;
 pub(crate) mod kdc;
 pub mod launch;
 pub(crate) mod log_file;
+pub(crate) mod minio;
 pub(crate) mod parallel;
 pub(crate) mod programs;
 pub(crate) mod protection;
