@@ -6,7 +6,7 @@ use clap::{Parser, Subcommand};
 
 use xtask::harness::launch::{self, Launch};
 use xtask::runner::{self, Selection};
-use xtask::suites::clients::{clickhouse, java_clients, kazoo};
+use xtask::suites::clients::{clickhouse, java_clients, kazoo, keeper};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, past, room};
 use xtask::suites::java::{copies, handover, migration};
 use xtask::suites::product::{boot, containers, dist as dist_test};
@@ -69,6 +69,8 @@ enum Command {
     Copies(Launch<copies::Options>),
     /// Move, delete and restore the subtree of Debian's ClickHouse, and check that it loses no insert
     Clickhouse(Launch<clickhouse::Options>),
+    /// Let ClickHouse use Keeper's extensions, also while members are replaced by Java servers and back
+    Keeper(Launch<keeper::Options>),
     /// Let zebu lock and Curator compete for one lock through kills and partitions
     Lock(Launch<lock::Options>),
     /// Move, kill, freeze and cut off leaders, and check what their clients notice
@@ -109,6 +111,7 @@ fn main() -> ExitCode {
         Command::Restore(suite) => suite.run(&workspace),
         Command::Copies(suite) => suite.run(&workspace),
         Command::Clickhouse(suite) => suite.run(&workspace),
+        Command::Keeper(suite) => suite.run(&workspace),
         Command::Lock(suite) => suite.run(&workspace),
         Command::Leaders(suite) => suite.run(&workspace),
         Command::Steps => {

@@ -9,7 +9,7 @@ use anyhow::{Result, bail};
 
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
-use crate::suites::clients::{differential, examples, java_clients, kazoo, kerberos, secure_clients};
+use crate::suites::clients::{differential, examples, java_clients, kazoo, keeper, kerberos, secure_clients};
 use crate::suites::faults::{backup, chaos, crash, leaders, lock, past, room};
 use crate::suites::java::{admin, copies, datadir, handover, metrics, migration, scripts};
 use crate::suites::product::{activity, boot, console, containers, dist, servers};
@@ -330,6 +330,13 @@ pub const STEPS: &[Step] = &[
         needs: &[Need::Iproute2, Need::Namespaces, Need::Java, Need::JavaClientTests],
         machine: Machine::Shared("waits for sessions to expire"),
         run: lock::step,
+    },
+    Step {
+        name: "keeper",
+        what: "ClickHouse uses KeeperMap, transactions, S3Queue and replicated tables through a follower, with each of Keeper's handshakes",
+        needs: keeper::NEEDS,
+        machine: Machine::Shared("runs few short queries, and measures no time"),
+        run: keeper::step,
     },
     Step {
         name: "kazoo",

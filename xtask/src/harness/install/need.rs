@@ -9,7 +9,7 @@ use zebu_testkit::ensemble::isolation;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
-use super::{ACTIONLINT, HELM, LINTERS, MINIO, REGISTRY, downloads, find, is_installed, pypi, registry};
+use super::{ACTIONLINT, CHDB, HELM, LINTERS, MINIO, REGISTRY, downloads, find, is_installed, pypi, registry};
 use crate::harness::context::Context;
 
 /// The releases of [`Need::MavenZooKeeper`].
@@ -50,6 +50,8 @@ pub enum Need {
     Python,
     /// ruff and mypy, in a Python environment.
     PythonLinters,
+    /// ClickHouse as a Python module, in an environment of its own.
+    Chdb,
     /// Python's kazoo with its test suite.
     Kazoo,
     /// Chromium, and an accessibility checker for web pages.
@@ -99,6 +101,7 @@ impl Need {
             Self::Strace => "strace, and the right to trace",
             Self::Python => "Python 3",
             Self::PythonLinters => "ruff and mypy",
+            Self::Chdb => "Python's chdb",
             Self::Kazoo => "Python's kazoo",
             Self::Kdc => "MIT's Kerberos",
             Self::Browser => "Chromium and axe-core",
@@ -157,6 +160,7 @@ impl Need {
             Self::Strace => answers("strace", &["true"]),
             Self::Python => answers("python3", &["--version"]),
             Self::PythonLinters => is_installed(workspace, LINTERS),
+            Self::Chdb => is_installed(workspace, CHDB),
             Self::Kazoo => downloads::has_kazoo(workspace),
             Self::Browser => answers("chromium", &["--version"]) && downloads::checker(workspace).exists(),
             Self::Kdc => ["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"]
@@ -204,7 +208,7 @@ impl Need {
             Self::Iproute2 => &["iproute2"],
             Self::Strace => &["strace"],
             Self::Python => &["python3"],
-            Self::PythonLinters => {
+            Self::PythonLinters | Self::Chdb => {
                 if answers("python3", &["-c", "import venv, ensurepip"]) {
                     &[]
                 } else {
@@ -264,6 +268,7 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
             downloads::copy_from_maven(context, need.what(), "java-clients", &folder, JavaVersion::Maven39)
         }
         Need::PythonLinters => pypi(context, LINTERS).map(drop),
+        Need::Chdb => pypi(context, CHDB).map(drop),
         Need::Kazoo => downloads::install_kazoo(context),
         Need::SecureClients => downloads::install_c_library(context),
         Need::Browser => downloads::install_checker(context),

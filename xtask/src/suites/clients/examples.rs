@@ -19,14 +19,21 @@ pub fn run(context: &Context) -> Result<Tally> {
     let examples = workspace.root().join("examples");
     let mut tally = Tally::default();
     for (program, arguments) in [
-        (linters.join("ruff"), "check --no-cache examples interop/restore"),
         (
             linters.join("ruff"),
-            "format --no-cache --check examples interop/restore",
+            "check --no-cache examples interop/restore interop/clickhouse",
+        ),
+        (
+            linters.join("ruff"),
+            "format --no-cache --check examples interop/restore interop/clickhouse",
         ),
         (
             linters.join("mypy"),
             "--cache-dir=/dev/null --config-file=examples/mypy.ini examples",
+        ),
+        (
+            linters.join("mypy"),
+            "--cache-dir=/dev/null --config-file=interop/clickhouse/mypy.ini interop/clickhouse",
         ),
         (examples.join("configuration/run"), ""),
         (workspace.target().join("debug/examples/leader"), ""),

@@ -5,5 +5,6 @@ pub mod differential;
 pub mod examples;
 pub mod java_clients;
 pub mod kazoo;
+pub mod keeper;
 pub mod kerberos;
 pub mod secure_clients;
