@@ -165,6 +165,8 @@ pub enum Bug {
     LostMoveForgotten,
     /// A held connection writes although its previous leader has not recorded moves.
     UnrecordedMovesIgnored,
+    /// A connection that was offered Keeper's writes outlives the last leader that carries them out.
+    KeeperOfferKept,
     /// A leader says that a leader which it knows nothing of has recorded moves.
     MissedLeaderVouchedFor,
     /// A leader answers handshakes after a pause, before it knows that it still leads.
@@ -279,6 +281,7 @@ impl Bug {
             Self::ProposedWriteRepeated => Some(Fault::InHold(HoldFault::RepeatsProposed)),
             Self::LostMoveForgotten => Some(Fault::InHold(HoldFault::ForgetsLostMove)),
             Self::UnrecordedMovesIgnored => Some(Fault::InHold(HoldFault::TrustsAnyLeader)),
+            Self::KeeperOfferKept => Some(Fault::InHold(HoldFault::KeepsKeeperOffer)),
             Self::MissedLeaderVouchedFor => Some(Fault::VouchesForEarlierLeaders),
             Self::WokenLeaderAdmits => Some(Fault::TrustsOwnLeadership),
             Self::LeaderLeftAlone => Some(Fault::LeavesAlone),
@@ -337,7 +340,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 104] = [
+    pub const ALL: [Self; 105] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -403,6 +406,7 @@ impl Bug {
         Self::ProposedWriteRepeated,
         Self::LostMoveForgotten,
         Self::UnrecordedMovesIgnored,
+        Self::KeeperOfferKept,
         Self::MissedLeaderVouchedFor,
         Self::WokenLeaderAdmits,
         Self::LeaderLeftAlone,

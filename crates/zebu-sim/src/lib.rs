@@ -35,6 +35,7 @@
 //!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
+//! * I19: ClickHouse Keeper's operations work on each connection that was offered them, with the results of a plain model.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -98,6 +99,8 @@ pub struct Plan {
     pub has_leader_changes: bool,
     /// Whether each client always has writes in flight while there are faults.
     pub has_busy_clients: bool,
+    /// Whether most servers start with `keeper.enable`, and clients use the extensions that they are offered.
+    pub has_keeper: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -134,7 +137,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 35] = [
+    pub const ALL: [(&str, Self); 39] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -388,6 +391,36 @@ impl Plan {
                 ..Self::DAMAGED
             },
         ),
+        ("keeper", Self::KEEPER),
+        (
+            "keeper-mixed",
+            Self {
+                is_mixed: true,
+                observers: 1,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-with-observers",
+            Self {
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                has_queues: true,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-low-disks",
+            Self {
+                has_keeper: true,
+                is_read_only: true,
+                low_disk_ms_max: Some(3000),
+                faulty_ms: 15_000,
+                fault_ms_max: 5000,
+                ..Self::DEFAULT
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -420,6 +453,12 @@ impl Plan {
         faulty_ms: 3000,
         fault_ms_max: 700,
         request_ms_max: 80,
+        ..Self::HELD
+    };
+
+    const KEEPER: Self = Self {
+        has_keeper: true,
+        request_ms_max: 25,
         ..Self::HELD
     };
 
@@ -460,6 +499,7 @@ impl Plan {
         has_lasting_faults: false,
         has_leader_changes: false,
         has_busy_clients: false,
+        has_keeper: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -538,6 +578,10 @@ pub struct Report {
     pub shortcuts: u64,
     /// Number of steps that left events of clients in the queue.
     pub portions: u64,
+    /// Replies to ClickHouse Keeper's operations that were compared with the model.
+    pub keeper_replies: u64,
+    /// Recursive deletes among them that removed more than one node.
+    pub subtrees_removed: u64,
     /// Watch events.
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
@@ -580,6 +624,8 @@ impl Report {
         self.repeated += other.repeated;
         self.shortcuts += other.shortcuts;
         self.portions += other.portions;
+        self.keeper_replies += other.keeper_replies;
+        self.subtrees_removed += other.subtrees_removed;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);

@@ -6,7 +6,9 @@ use std::ops::DerefMut;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zebu_node::{Answered, Close, ConnId, Connection, Outputs, Rope, SessionHandle, WatchAccess, WatchTable};
+use zebu_node::{
+    Answered, Close, ConnId, Connection, KeeperOffer, Outputs, Rope, SessionHandle, WatchAccess, WatchTable,
+};
 use zebu_proto::client::ConnectResponse;
 use zebu_proto::{Epoch, Id, Millis, SessionId, Xid};
 
@@ -22,6 +24,7 @@ struct Inner {
     session: RefCell<Option<Arc<SessionHandle>>>,
     /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
+    keeper_offer: Cell<KeeperOffer>,
 }
 
 impl Connection for Socket {
@@ -36,6 +39,14 @@ impl Connection for Socket {
     fn session(&self) -> SessionId {
         self.handle().map_or(SessionId::NONE, |handle| handle.id())
     }
+
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        self.0.keeper_offer.set(offer.max(self.keeper_offer()));
+    }
+
+    fn keeper_offer(&self) -> KeeperOffer {
+        self.0.keeper_offer.get()
+    }
 }
 
 impl Socket {
@@ -45,6 +56,7 @@ impl Socket {
             ids: [Id::new("ip", "127.0.0.1")].into(),
             session: RefCell::new(None),
             in_flight: Cell::new(0),
+            keeper_offer: Cell::default(),
         }))
     }
 

@@ -92,6 +92,14 @@ fn invariants_hold_with_damaged_files() {
 }
 
 #[test]
+fn keepers_operations_agree_with_the_model_under_changing_leaders() {
+    for plan in ["keeper", "keeper-mixed", "keeper-with-observers", "keeper-low-disks"] {
+        let total = campaign(plan, 10);
+        assert!(total.keeper_replies > 100 && total.subtrees_removed > 10, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_with_local_sessions() {
     campaign("local-sessions", 30);
 }
@@ -275,7 +283,8 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 51] = [
+const SOON: [(Bug, &str, u64); 52] = [
+    (Bug::KeeperOfferKept, "keeper", 20),
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),

@@ -6,6 +6,7 @@
 //! records.
 
 mod asserting;
+pub mod extensions;
 mod handshake;
 pub mod request;
 mod wire;

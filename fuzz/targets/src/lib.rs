@@ -75,6 +75,10 @@ pub const TARGETS: &[Target] = &[
         run: jaas_file::run,
     },
     Target {
+        name: "keeper",
+        run: node::run_with_keeper,
+    },
+    Target {
         name: "kerberos",
         run: kerberos::run,
     },

@@ -1,7 +1,7 @@
 //! Fuzz target for requests: the frames that a client sends after the handshake, without their length field.
 
 use zebu_proto::OpCode;
-use zebu_proto::client::{Request, RequestHeader};
+use zebu_proto::client::{Request, RequestHeader, path_in_head};
 use zebu_proto::jute::Reader;
 
 /// A decoded header and record must survive a round trip.
@@ -17,6 +17,8 @@ pub fn run(frame: &[u8]) {
     if let Some(op) = OpCode::from_i32(header.op) {
         assert_eq!(op.code(), header.op);
         check(op, reader.rest());
+        // The server looks at the beginning of a request that is too long.
+        let _ = path_in_head(op, reader.rest());
     }
 }
 

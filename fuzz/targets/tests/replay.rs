@@ -114,6 +114,7 @@ replays! {
     epoch_files
     handshake
     jaas_file
+    keeper
     kerberos
     key_store
     log_file

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::iter;
 
+use zebu_proto::client::keeper::{FEATURE_FLAGS, Feature, Features, KeeperWrite, KeeperWriteKind};
 use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
 use zebu_proto::{ErrorCode, Stat, path};
 
@@ -37,7 +38,52 @@ pub fn remove(client: &Client, root: &str, version: i32, deleted: &mut u64) -> R
     }
 }
 
+/// Deletes a subtree of at most `nodes_max` nodes in one transaction, if the server offers ClickHouse Keeper's recursive
+/// delete. Returns the number of nodes that the subtree had just before.
+///
+/// Returns `None` if nothing was deleted, for whatever reason. Plain deletes may then still succeed, or name the node at
+/// fault.
+///
+/// # Errors
+/// If the connection is lost during the delete, so that its outcome is unknown.
+pub fn remove_at_once(client: &Client, root: &str, version: i32, nodes_max: u32) -> Result<Option<u32>, ClientError> {
+    // A server without the extensions takes a getData of the flags for the wish to use them, and logs a hint.
+    let flags = client
+        .exists(FEATURE_FLAGS, false)
+        .ok()
+        .flatten()
+        .and_then(|_| client.data(FEATURE_FLAGS, false).ok()?.0);
+    if !Features::from_bytes(&flags.unwrap_or_default()).has(Feature::RemoveRecursive) {
+        return Ok(None);
+    }
+    let below = client
+        .all_children_number(root)
+        .ok()
+        .and_then(|count| u32::try_from(count).ok());
+    let Some(nodes) = below.map(|below| below + 1).filter(|nodes| *nodes <= nodes_max) else {
+        return Ok(None);
+    };
+    let (path, kind) = (root.into(), KeeperWriteKind::RemoveRecursive { nodes_max: nodes });
+    // Inside a multi, a server that lacks the operation after all refuses it without closing the connection.
+    match client.multi(vec![
+        MultiOp::Check {
+            path: root.into(),
+            version,
+        },
+        MultiOp::Keeper(KeeperWrite { path, kind }),
+    ]) {
+        Ok(()) => Ok(Some(nodes)),
+        Err((_, ClientError::Refused(_))) => Ok(None),
+        Err((_, error)) => Err(error),
+    }
+}
+
 fn remove_once(client: &Client, root: &str, version: i32, deleted: &mut u64) -> Result<(), SubtreeError> {
+    let at_once = remove_at_once(client, root, version, u32::MAX);
+    if let Some(nodes) = at_once.map_err(|error| SubtreeError::Write(root.to_owned(), error))? {
+        *deleted += u64::from(nodes);
+        return Ok(());
+    }
     let mut paths = Vec::new();
     for entry in Walk::new(client, root, Reads::default()) {
         let entry = entry?;

@@ -19,7 +19,7 @@ use thiserror::Error;
 use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
 
 use crate::{Client, ClientError, child_path};
-pub use delete::{Fate, prune, remove};
+pub use delete::{Fate, prune, remove, remove_at_once};
 pub use plan::{Action, Change, Existing, Plan, Summary};
 pub use relocate::relocate;
 pub use rise::{Number, Numbers, Rise, Way};

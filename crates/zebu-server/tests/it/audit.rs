@@ -33,6 +33,48 @@ fn events(dir: &Path) -> Vec<String> {
 }
 
 #[test]
+fn keepers_writes_have_a_line_for_each_node_that_they_change() {
+    use zebu_testkit::client::extensions::{create_if_not_exists, remove_recursive, try_remove};
+
+    let running = start(|config| {
+        with_audit_log(config);
+        config.keeper_enabled = true;
+    });
+    let mut client = Session::new(running.address, 30_000);
+    let create = |path| create_if_not_exists(path, b"", Mode::Persistent);
+    for op in [
+        create("/a"),
+        create("/a"),
+        try_remove("/none", -1),
+        remove_recursive("/a", 0),
+        Op::Multi(vec![
+            create("/a"),
+            create("/a/b"),
+            remove_recursive("/a", 2),
+            Op::create_as("/e", b"", Mode::Ephemeral),
+        ]),
+        remove_recursive("/e", 1),
+    ] {
+        client.ask(&op);
+    }
+    running.server.stop();
+    let expected = [
+        "create znode=/a znode_type=persistent result=success",
+        "delete znode=/a result=failure",
+        "create znode=/a/b znode_type=persistent result=success",
+        "delete znode=/a/b result=success",
+        "delete znode=/a result=success",
+        "create znode=/e znode_type=ephemeral result=success",
+        "delete znode=/e result=success",
+    ];
+    let events = events(running.dir.path());
+    let of_client = events
+        .iter()
+        .filter_map(|event| event.strip_prefix("ip=127.0.0.1 operation="));
+    assert_eq!(Vec::from_iter(of_client), expected);
+}
+
+#[test]
 fn each_change_has_one_line_with_its_outcome() {
     let running = start(with_audit_log);
     let mut client = Session::new(running.address, 30_000);

@@ -8,6 +8,7 @@ mod doors;
 mod ending;
 mod ensemble;
 mod ensemble_names;
+mod extensions;
 mod fairness;
 mod limits;
 mod metrics;

@@ -2,6 +2,7 @@
 //! made them, the committed history, and the replies to clients.
 
 mod durable;
+pub(crate) mod keeper;
 mod reference;
 mod sessions;
 

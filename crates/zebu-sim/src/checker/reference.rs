@@ -158,6 +158,15 @@ impl Reference {
         versions[..end].last()?.1.as_ref()
     }
 
+    /// Returns the data of the nodes whose paths begin with `prefix`, as of transaction `zxid`.
+    pub(super) fn all_at(&self, prefix: &str, zxid: Zxid) -> BTreeMap<String, Vec<u8>> {
+        let paths = self.versions.range(prefix.to_owned()..).map(|(path, _)| path);
+        let paths = paths.take_while(|path| path.starts_with(prefix));
+        paths
+            .filter_map(|path| Some((path.clone(), self.at(path, zxid)?.0.clone())))
+            .collect()
+    }
+
     /// Returns the first transaction after `since` that changed a path.
     pub(super) fn first_change(&self, path: &str, since: Zxid) -> Option<Zxid> {
         let versions = self.versions.get(path)?;

@@ -10,6 +10,7 @@ use zebu_proto::{Epoch, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{Change, Tree};
 
 use super::Verdict;
+use super::keeper::PLAYGROUND;
 
 /// The timeout that marks a session which ends in portions.
 pub(super) const ENDING_MS: i32 = 1;
@@ -160,6 +161,8 @@ impl Sessions {
     fn deleted(&mut self, happened: &Happened<'_>, path: &str) -> Verdict {
         let header = happened.record.header;
         match self.ephemerals.remove(path) {
+            // Clients delete each other's nodes only there, and a model checks those deletes.
+            Some(_) if path.starts_with(PLAYGROUND) && header.cxid != Xid(0) => Ok(()),
             Some(owner) if owner != header.session => Err(format!(
                 "{path} of session {owner} is removed with {}, by session {} (I8)",
                 header.zxid, header.session

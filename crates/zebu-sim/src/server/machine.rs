@@ -167,6 +167,9 @@ impl Machine {
         let last = own.last_zxid;
         let mut replica = Replica::new(tree);
         replica.set_serving(false);
+        if setup.has_keeper {
+            replica.enable_keeper("");
+        }
         Self {
             disk: disk.clone(),
             log: Some(store.log_writer(last)),

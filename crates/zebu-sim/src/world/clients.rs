@@ -4,10 +4,12 @@
 use std::collections::VecDeque;
 
 use zebu_node::PendingConnect;
+use zebu_proto::client::keeper::Features;
 use zebu_proto::client::{ConnectResponse, MultiOp, ReplyHeader, RequestHeader, WatchedEvent};
 use zebu_proto::jute::{Reader, Write as _};
 use zebu_proto::{CreateMode, ErrorCode, OpCode, SessionId, Stat, Xid};
 
+use super::keeper::Modelled;
 pub(super) use super::requests::Request;
 use super::requests::{What, create};
 use super::sockets::ToServer;
@@ -55,6 +57,8 @@ pub(super) struct Client {
     watches: BTreeMap<String, Zxid>,
     /// The paths in `watches` whose watch is set again by each event.
     persistent: BTreeSet<String>,
+    /// The extensions that this connection was offered.
+    pub(super) features: Features,
     /// The connections that the client has left since its last sync or write.
     pub(super) left: Vec<ConnId>,
     sent_at: u64,
@@ -82,6 +86,7 @@ pub(super) enum State {
 struct Asked {
     xid: Xid,
     what: What,
+    modelled: Option<Modelled>,
     at: u64,
     /// The last write that had been acknowledged to any client when this request was sent.
     floor: Zxid,
@@ -138,6 +143,7 @@ impl World {
             given_up: Vec::new(),
             watches: BTreeMap::new(),
             persistent: BTreeSet::new(),
+            features: Features::default(),
             left: Vec::new(),
             sent_at: 0,
             received_at: 0,
@@ -248,6 +254,12 @@ impl World {
     }
 
     fn requests_by_chance(&mut self, number: usize, requests: &mut Vec<Request>) {
+        if self.plan.has_keeper
+            && !self.random.once_in(4)
+            && let Some(request) = self.keeper_request(self.clients[number].features)
+        {
+            return requests.push(request);
+        }
         let data = self.random.next().to_be_bytes();
         let shared = SHARED[usize::try_from(self.random.below(4)).unwrap_or(0)];
         self.serial += 1;
@@ -315,7 +327,13 @@ impl World {
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
         let mut frames = Vec::new();
-        for Request { op, body, what } in requests {
+        for Request {
+            op,
+            body,
+            what,
+            modelled,
+        } in requests
+        {
             let xid = if op == OpCode::Ping {
                 Xid::PING
             } else {
@@ -331,6 +349,7 @@ impl World {
             client.waiting.push_back(Asked {
                 xid,
                 what,
+                modelled,
                 at: now,
                 floor,
             });
@@ -363,6 +382,7 @@ impl World {
         client.uncertain.extend(unanswered);
         client.watches.clear();
         client.persistent.clear();
+        client.features = Features::default();
     }
 
     /// Lets a client reconnect, send a ping or abandon its connection, if any of these is due.
@@ -504,6 +524,9 @@ impl World {
             epoch,
             may_be_local: has_local,
         })?;
+        if self.plan.has_keeper {
+            self.ask_for_flags(number);
+        }
         if self.clients[number].acts_alone && self.has_clients && self.random.once_in(2) {
             self.act_by_chance(number);
         }
@@ -589,6 +612,11 @@ impl World {
             }
             if header.err == 0 && matches!(asked.what, What::Sync | What::Write { .. }) {
                 self.note_moved(number, header.zxid);
+            }
+        }
+        if let Some(modelled) = asked.modelled.as_ref().filter(|_| !is_read_only) {
+            for path in self.judge_by_model(number, modelled, header, reader.rest())? {
+                self.clients[number].watches.entry(path).or_insert(header.zxid);
             }
         }
         self.judge(number, asked, header, reader, is_read_only)?;

@@ -88,6 +88,8 @@ impl World {
         let found = self.choose_implementation(index);
         let kept = self.servers[index].kept.clone();
         let fresh_id = self.fresh_id(index);
+        // A zebu server without the setting behaves like an earlier release.
+        let has_keeper = self.plan.has_keeper && !self.random.once_in(5);
         let private = &mut self.servers[index].private;
         let hold_clients_ms = if private.is_java { 0 } else { member.hold_clients_ms };
         let setup = Setup {
@@ -103,6 +105,7 @@ impl World {
             bug: self.plan.bug,
             is_standalone: self.plan.is_standalone,
             is_java: private.is_java,
+            has_keeper: has_keeper && !private.is_java,
             fresh_id,
             is_interrupted: self.plan.is_mixed,
             acknowledges_early: self.acknowledges_early,

@@ -7,6 +7,7 @@ mod faults;
 mod holding;
 mod identity;
 mod implementation;
+mod keeper;
 mod lasting;
 mod leases;
 mod life;

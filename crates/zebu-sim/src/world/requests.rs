@@ -5,6 +5,8 @@ use std::borrow::Cow;
 use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request as Record};
 use zebu_proto::{AclList, CreateMode, OpCode, RequestedAcl};
 
+use super::keeper::Modelled;
+
 /// The kind of request, and the expected reply.
 pub(super) enum What {
     Write {
@@ -29,7 +31,7 @@ pub(super) enum What {
 }
 
 impl What {
-    fn write(data: Option<&[u8]>, names_path: bool) -> Self {
+    pub(super) fn write(data: Option<&[u8]>, names_path: bool) -> Self {
         Self::Write {
             data: data.map(<[u8]>::to_vec),
             names_path,
@@ -42,14 +44,16 @@ pub(super) struct Request {
     pub(super) op: OpCode,
     pub(super) body: Vec<u8>,
     pub(super) what: What,
+    pub(super) modelled: Option<Modelled>,
 }
 
 impl Request {
-    fn new(what: What, record: &Record<'_>) -> Self {
+    pub(super) fn new(what: What, record: &Record<'_>) -> Self {
         Self {
             op: record.op(),
             body: record.to_vec(),
             what,
+            modelled: None,
         }
     }
 

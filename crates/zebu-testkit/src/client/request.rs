@@ -616,7 +616,7 @@ fn acl(reader: &mut Reader<'_>) -> io::Result<Vec<Acl>> {
     Ok(entries)
 }
 
-fn stat(reader: &mut Reader<'_>) -> io::Result<Stat> {
+pub(super) fn stat(reader: &mut Reader<'_>) -> io::Result<Stat> {
     Ok(Stat {
         czxid: reader.long()?,
         mzxid: reader.long()?,

@@ -68,6 +68,7 @@ impl Doomed<'_> {
         Ok(())
     }
 
+    /// Returns whether no node is missing, provided that the parent of each has been found.
     const fn is_complete(&self) -> bool {
         self.paths.len() > self.children
     }
@@ -179,10 +180,9 @@ impl Pending {
                 Some(None) => spend(&mut doomed.allowance.searched_bytes, 8 * (VISIT_BYTES + path.len()))?,
             }
         }
-        let mut pending = self.records.iter();
-        while !doomed.is_complete()
-            && let Some(record) = pending.next()
-        {
+        // The others are not in the tree yet. They come in no order, so the count says nothing until all are found.
+        let lacks_some = !doomed.is_complete();
+        for record in self.records.iter().take_while(|_| lacks_some) {
             spend(&mut doomed.allowance.searched_bytes, VISIT_BYTES + top.len())?;
             if let Some(state) = &record.state
                 && record.path.strip_prefix(top).is_some_and(|rest| rest.starts_with('/'))

@@ -5,8 +5,9 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use zebu_proto::jute::Write;
-use zebu_proto::{CreateMode, Value};
+use zebu_proto::client::{ListDetail, ListFilter, Request};
+use zebu_proto::jute::{Reader, Write};
+use zebu_proto::{Acl, AclList, CreateMode, Perms, RequestedAcl, Stat, Value};
 
 use super::{Bench, create, delete};
 use crate::{Listing, Settings};
@@ -112,4 +113,54 @@ fn list_is_completed_under_constant_changes() {
         }
         assert!(portions < 900);
     }
+}
+
+/// The data changes in parts of the list that have already been read, and so does an ACL.
+#[test]
+fn detailed_list_shows_one_state_despite_changes_while_it_is_read() {
+    let mut bench = Bench::new(Settings::default());
+    bench.run(&create("/p", CreateMode::Persistent));
+    for number in 0..10_000 {
+        bench.run(&create(&format!("/p/{number}"), CreateMode::Persistent));
+    }
+    let detail = ListDetail {
+        filter: ListFilter::Persistent,
+        with_stat: true,
+        with_data: true,
+    };
+    let large = [7; 9000];
+    let (mut listing, mut portions) = (Listing::new(10_000), 0);
+    while !listing.update_with(&bench.tree.node("/p").unwrap(), detail, &[]) {
+        let (path, data) = (format!("/p/{portions}").into(), Some(&large[..portions * 3001 % 9000]));
+        bench.run(&Request::SetData {
+            path,
+            data,
+            version: -1,
+        });
+        portions += 1;
+    }
+    assert!(portions > 2, "{portions}");
+    let (mut listed, mut stats, mut data) = (Vec::new(), Vec::new(), Vec::new());
+    listing.encode(&mut listed);
+    listing.encode_stats(&mut stats);
+    listing.encode_data(&mut data);
+    let [mut listed, mut stats, mut data] = [&listed, &stats, &data].map(|bytes| Reader::new(bytes));
+    assert_eq!(listing.count(), 10_000);
+    for _ in 0..10_000 {
+        let node = bench
+            .tree
+            .node(&format!("/p/{}", listed.required_string("name").unwrap()))
+            .unwrap();
+        assert_eq!(Stat::decode(&mut stats).unwrap(), node.stat());
+        assert_eq!(data.buffer("data").unwrap(), node.data().as_option());
+    }
+    assert!(listed.is_at_end() && stats.is_at_end() && data.is_at_end() && !listing.is_denied());
+    let acl = RequestedAcl::List(AclList::new(alloc::vec![Acl::new(Perms::WRITE, "world", "anyone")]));
+    bench.run(&Request::SetAcl {
+        path: "/p/5000".into(),
+        acl,
+        version: -1,
+    });
+    while !listing.update_with(&bench.tree.node("/p").unwrap(), detail, &[]) {}
+    assert!(listing.is_denied());
 }

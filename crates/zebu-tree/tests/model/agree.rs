@@ -36,6 +36,8 @@ pub(crate) struct Pair {
     /// The id of each session, and whether the server still accepts requests from that session.
     sessions: Vec<(SessionId, bool)>,
     quotas: QuotaNodes,
+    /// Whether half of the requests have ClickHouse Keeper's writes.
+    has_keeper: bool,
 }
 
 impl Pair {
@@ -50,6 +52,7 @@ impl Pair {
             time: WallMillis(1_000_000),
             sessions: Vec::new(),
             quotas,
+            has_keeper: false,
         };
         if quotas == QuotaNodes::Fixed {
             for request in ["/a", "/b"].map(random::quota).as_flattened() {
@@ -94,7 +97,10 @@ impl Pair {
             self.queue(record, &txn);
             return;
         }
-        let request = random::request(random, self.quotas);
+        let request = match self.has_keeper && random.one_in(2) {
+            true => random::keeper_request(random, self.quotas),
+            false => random::request(random, self.quotas),
+        };
         if request == Request::CloseSession {
             if !session_is_live {
                 return;
@@ -155,7 +161,11 @@ impl Pair {
     pub(crate) fn apply_next(&mut self) -> Option<TxnRecord> {
         let (record, digest) = self.in_flight.pop_front()?;
         let mut events = Events::default();
-        let outcome = self.tree.apply(&record, &mut events);
+        // The leader's way uses what it found out about each element, which must stay in step with the elements.
+        let outcome = match self.has_keeper && record.header.zxid.0 % 2 == 0 {
+            true => self.pending.apply(&mut self.tree, &record, &mut events),
+            false => self.tree.apply(&record, &mut events),
+        };
         self.pending.applied(record.header.zxid);
         let expected: (Outcome, Vec<Event>) = self.twin.applied.apply(&record);
         assert_eq!(outcome, expected.0, "{record:?}");
@@ -208,4 +218,26 @@ fn tree_behaves_like_its_twin() {
             pair.compare();
         }
     });
+}
+
+#[test]
+fn keepers_writes_behave_like_the_twins() {
+    let subtrees = std::sync::atomic::AtomicUsize::new(0);
+    each_seed(80, |random| {
+        let mut pair = Pair::new(random::settings(random), QuotaNodes::Free);
+        pair.has_keeper = true;
+        for _ in 0..500 {
+            for record in pair.step(random) {
+                let Txn::Multi(elements) = record.txn else { continue };
+                let deletes = elements.iter().filter(|txn| matches!(txn, Txn::Delete { .. }));
+                subtrees.fetch_add((deletes.count() > 3).into(), std::sync::atomic::Ordering::Relaxed);
+            }
+            if random.one_in(10) {
+                pair.compare();
+            }
+        }
+        while pair.apply_next().is_some() {}
+        pair.compare();
+    });
+    assert!(subtrees.into_inner() > 0 || std::env::var_os("TREE_SEED").is_some());
 }

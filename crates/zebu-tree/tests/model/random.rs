@@ -2,8 +2,9 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+use zebu_proto::client::keeper::{KeeperWrite, KeeperWriteKind};
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
-use zebu_proto::{Acl, AclList, CreateMode, Id, OpCode, OwnerRules, Perms, RequestedAcl};
+use zebu_proto::{Acl, AclList, CreateMode, Id, OpCode, OwnerRules, Perms, RequestedAcl, Stat, Zxid};
 use zebu_tree::Settings;
 
 /// Runs a test with many seeds, or only with the seed in `TREE_SEED`. Prints the seed if the test fails.
@@ -273,6 +274,102 @@ pub(crate) fn request(random: &mut Random, quotas: QuotaNodes) -> Request<'stati
         },
         13 if random.one_in(3) => Request::CloseSession,
         _ => Request::Multi(multi(random, quotas)),
+    }
+}
+
+/// Returns a request with ClickHouse Keeper's writes, alone or among others in a multi.
+pub(crate) fn keeper_request(random: &mut Random, quotas: QuotaNodes) -> Request<'static> {
+    if random.one_in(2) {
+        return match keeper_op(random, quotas) {
+            MultiOp::Create(create) => Request::Create(create),
+            MultiOp::Keeper(write) => Request::KeeperWrite(write),
+            other => panic!("{other:?}"),
+        };
+    }
+    let mut ops = multi(random, quotas).ops;
+    // Most plain operations fail, and would hide the others.
+    ops.truncate(random.below(2));
+    if random.one_in(3) {
+        // A subtree of several levels, which is then often deleted before it is applied.
+        let top = random.pick(&NAMES);
+        ops.extend(["", "/a", "/b", "/a/a", "/a/b", "/a/a/a"].map(|below| {
+            let (op, path) = (OpCode::CreateIfNotExists, format!("/{top}{below}").into());
+            let acl = RequestedAcl::List(AclList::OPEN);
+            MultiOp::Create(CreateRequest {
+                op,
+                path,
+                data: None,
+                acl,
+                flags: 0,
+                ttl_ms: -1,
+            })
+        }));
+        let (path, kind) = (
+            format!("/{top}").into(),
+            KeeperWriteKind::RemoveRecursive { nodes_max: 20 },
+        );
+        ops.extend(random.one_in(2).then_some(MultiOp::Keeper(KeeperWrite { path, kind })));
+    }
+    for _ in 0..=random.below(5) {
+        ops.insert(random.below(ops.len() + 1), keeper_op(random, quotas));
+    }
+    Request::Multi(MultiRequest { ops })
+}
+
+fn keeper_op(random: &mut Random, quotas: QuotaNodes) -> MultiOp<'static> {
+    let kind = match random.below(12) {
+        0 => KeeperWriteKind::CheckNotExists {
+            version: version(random),
+        },
+        1 => KeeperWriteKind::CheckStat {
+            version: version(random),
+            stat: expected_stat(random).into(),
+        },
+        2 => KeeperWriteKind::TryRemove {
+            version: version(random),
+        },
+        3 | 4 => KeeperWriteKind::RemoveRecursive {
+            nodes_max: random.pick(&[0, 1, 2, 3, 5, u32::MAX, u32::MAX, u32::MAX]),
+        },
+        _ => {
+            let mut create = CreateRequest {
+                op: OpCode::CreateIfNotExists,
+                ttl_ms: -1,
+                ..create(random, quotas)
+            };
+            if !random.one_in(4) {
+                (create.flags, create.acl) = (0, RequestedAcl::List(AclList::OPEN));
+            }
+            return MultiOp::Create(create);
+        }
+    };
+    MultiOp::Keeper(KeeperWrite {
+        path: path(random, quotas).into(),
+        kind,
+    })
+}
+
+/// Returns a Stat in which most fields are −1, and the others small.
+fn expected_stat(random: &mut Random) -> Stat {
+    let mut field = || {
+        if random.one_in(8) {
+            random.pick(&[0, 0, 1, 2])
+        } else {
+            -1
+        }
+    };
+    Stat {
+        czxid: Zxid(field().into()),
+        mzxid: Zxid(field().into()),
+        ctime: field().into(),
+        mtime: field().into(),
+        version: field(),
+        cversion: field(),
+        aversion: field(),
+        ephemeral_owner: field().into(),
+        data_length: field(),
+        num_children: field(),
+        pzxid: Zxid(field().into()),
     }
 }
 

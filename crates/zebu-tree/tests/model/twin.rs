@@ -2,6 +2,7 @@
 //!
 //! It also keeps a second copy of the state, with all transactions in flight applied.
 
+use zebu_proto::client::keeper::{KeeperWrite, KeeperWriteKind};
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
 use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn, TxnHeader};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, Id, OpCode, Perms, RequestedAcl, Value, path};
@@ -29,6 +30,10 @@ impl Twin {
     /// is committed.
     pub(crate) fn prepare(&mut self, context: &RequestContext<'_>, request: &Request<'_>) -> Txn {
         let prepared = match request {
+            Request::Create(create) if create.op == OpCode::CreateIfNotExists => {
+                return self.multi_of_one(context, MultiOp::Create(create.clone()));
+            }
+            Request::KeeperWrite(write) => return self.multi_of_one(context, MultiOp::Keeper(write.clone())),
             Request::Create(create) => {
                 let ttl = (create.op == OpCode::CreateTtl).then_some(create.ttl_ms);
                 self.create(context, create, create.op, ttl)
@@ -218,6 +223,96 @@ impl Twin {
         })
     }
 
+    /// One of Keeper's writes on its own is logged as a multi, or as one error.
+    fn multi_of_one(&mut self, context: &RequestContext<'_>, op: MultiOp<'_>) -> Txn {
+        match self.multi(context, &MultiRequest { ops: vec![op] }) {
+            Txn::Multi(elements) if matches!(elements[0], Txn::Error { .. }) => elements[0].clone(),
+            txn => txn,
+        }
+    }
+
+    fn create_if_absent(&self, context: &RequestContext<'_>, create: &CreateRequest<'_>) -> Result<Txn, ErrorCode> {
+        let op = match CreateMode::from_flags(create.flags) {
+            Some(mode) if mode.is_sequential() => return Err(ErrorCode::BadArguments),
+            Some(CreateMode::Container) => OpCode::CreateContainer,
+            _ => OpCode::Create,
+        };
+        match self.create(context, create, op, None) {
+            Err(ErrorCode::NodeExists) => Ok(unchanged(&create.path)),
+            prepared => prepared,
+        }
+    }
+
+    /// Returns the last element for one of Keeper's checks or deletes. The deletes before it go to `elements`.
+    fn keeper(
+        &mut self,
+        context: &RequestContext<'_>,
+        write: &KeeperWrite<'_>,
+        elements: &mut Vec<Txn>,
+    ) -> Result<Txn, ErrorCode> {
+        let path = &*write.path;
+        live(context)?;
+        valid(path)?;
+        match &write.kind {
+            KeeperWriteKind::CheckNotExists { version } => match self.check(context, path, *version) {
+                Ok(_) => return Err(ErrorCode::NodeExists),
+                Err(ErrorCode::NoNode | ErrorCode::BadVersion) => {}
+                Err(error) => return Err(error),
+            },
+            KeeperWriteKind::CheckStat { version, stat } => {
+                self.check(context, path, *version)?;
+                let node = self.decided.get(path).unwrap();
+                let children = self.decided.children(path).len() as i64;
+                let owner = self.decided.session(node.stat.ephemeral_owner);
+                let pairs = [
+                    (stat.czxid.0, node.stat.czxid.0),
+                    (stat.mzxid.0, node.stat.mzxid.0),
+                    (stat.pzxid.0, node.stat.pzxid.0),
+                    (stat.ctime, node.stat.ctime),
+                    (stat.mtime, node.stat.mtime),
+                    (stat.version.into(), node.stat.version.into()),
+                    (stat.cversion.into(), 2 * i64::from(node.stat.cversion) - children),
+                    (stat.aversion.into(), node.stat.aversion.into()),
+                    (stat.ephemeral_owner, owner.map_or(0, |session| session.0)),
+                    (stat.data_length.into(), node.data.as_ref().map_or(0, Vec::len) as i64),
+                    (stat.num_children.into(), children),
+                ];
+                if pairs.iter().any(|(wanted, actual)| *wanted != -1 && wanted != actual) {
+                    return Err(ErrorCode::BadVersion);
+                }
+            }
+            KeeperWriteKind::TryRemove { version } => match self.delete(context, path, *version) {
+                Err(ErrorCode::NoNode | ErrorCode::BadVersion | ErrorCode::NotEmpty) => {}
+                prepared => return prepared,
+            },
+            KeeperWriteKind::RemoveRecursive { nodes_max } => {
+                deletable(path)?;
+                let mut doomed = self.subtree(path);
+                let bytes: usize = doomed.iter().map(|path| 12 + path.len()).sum();
+                assert!(bytes < self.settings().txn_bytes_max);
+                if doomed.len() > *nodes_max as usize {
+                    return Err(ErrorCode::NotEmpty);
+                }
+                doomed.sort();
+                for path in doomed.iter().rev() {
+                    self.permit(context, &self.decided.get(path).unwrap().acl, Perms::DELETE)?;
+                    let txn = self.delete(context, path, -1)?;
+                    self.decided.body(&header(context, &txn), &txn, &mut Vec::new());
+                    elements.push(txn);
+                }
+            }
+        }
+        Ok(unchanged(path))
+    }
+
+    /// Returns the paths of a node and of all nodes below it, with the transactions in flight.
+    fn subtree(&self, path: &str) -> Vec<String> {
+        let top = self.decided.get(path).map(|_| path.to_owned());
+        let children = self.decided.children(path).into_iter();
+        let below = children.flat_map(|name| self.subtree(&format!("{path}/{name}")));
+        top.into_iter().chain(below).collect()
+    }
+
     fn multi(&mut self, context: &RequestContext<'_>, multi: &MultiRequest<'_>) -> Txn {
         let before = self.decided.clone();
         let mut elements = Vec::new();
@@ -227,6 +322,10 @@ impl Twin {
                 break;
             }
             let prepared = match op {
+                MultiOp::Create(create) if create.op == OpCode::CreateIfNotExists => {
+                    self.create_if_absent(context, create)
+                }
+                MultiOp::Keeper(write) => self.keeper(context, write, &mut elements),
                 MultiOp::Create(create) => {
                     let mode = CreateMode::from_flags(create.flags);
                     let is_ttl = mode.is_some_and(CreateMode::is_ttl);
@@ -367,6 +466,13 @@ fn header(context: &RequestContext<'_>, txn: &Txn) -> TxnHeader {
         zxid: context.zxid,
         time: context.time,
         op: txn.op(),
+    }
+}
+
+fn unchanged(path: &str) -> Txn {
+    Txn::Check {
+        path: path.into(),
+        version: 0,
     }
 }
 

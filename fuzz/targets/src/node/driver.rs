@@ -1,14 +1,14 @@
 //! Simulates the rest of the server around `zebu_node::Node`, without sockets, threads or disks.
 
 use std::cell::{Cell, RefCell, RefMut};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::ops::DerefMut;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_node::{
-    After, Answered, ClientRequests, Close, ConnId, Connection, ContainerConfig, LogBatch, Node, NodeConfig, Now,
-    Outputs, PendingConnect, Reader, Replica, Rope, SessionHandle, WatchAccess, WatchTable,
+    After, Answered, ClientRequests, Close, ConnId, Connection, ContainerConfig, KeeperOffer, LogBatch, Node,
+    NodeConfig, Now, Outputs, PendingConnect, Reader, Replica, Rope, SessionHandle, WatchAccess, WatchTable,
 };
 use zebu_proto::client::{ConnectResponse, ReplyHeader, WatchedEvent};
 use zebu_proto::jute::{self, Write};
@@ -17,6 +17,7 @@ use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Id, Millis, OpCode, SessionId, Sid, WallMillis, Xid, Zxid};
 use zebu_tree::{Settings, Tree};
 
+use super::results::check_results;
 use crate::data_dir::contents;
 
 /// Maximum number of connections in one run.
@@ -44,6 +45,9 @@ struct Inner {
     /// Requests without a reply, in order.
     waiting: RefCell<VecDeque<(Xid, i32)>>,
     is_closed: Cell<bool>,
+    /// The opcode and record of each request.
+    asked: RefCell<BTreeMap<i32, (i32, Vec<u8>)>>,
+    keeper_offer: Cell<KeeperOffer>,
 }
 
 impl Connection for Conn {
@@ -57,6 +61,14 @@ impl Connection for Conn {
 
     fn session(&self) -> SessionId {
         self.0.session.get()
+    }
+
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        self.0.keeper_offer.set(offer);
+    }
+
+    fn keeper_offer(&self) -> KeeperOffer {
+        self.0.keeper_offer.get()
     }
 }
 
@@ -126,7 +138,7 @@ pub(super) struct Driver {
 }
 
 impl Driver {
-    pub(super) fn new(settings: Settings) -> Self {
+    pub(super) fn new(settings: Settings, has_keeper: bool) -> Self {
         let config = NodeConfig {
             sid: Sid(1),
             session_salt: 0,
@@ -144,7 +156,10 @@ impl Driver {
                 never_used_ms_max: 5000,
             },
         };
-        let replica = Replica::new(Tree::new(settings));
+        let mut replica = Replica::new(Tree::new(settings));
+        if has_keeper {
+            replica.enable_keeper("zone");
+        }
         let now_ms = 1_000_000;
         Self {
             node: Node::new(config, &replica, now(now_ms)),
@@ -178,6 +193,8 @@ impl Driver {
             rope: RefCell::new(Rope::default()),
             waiting: RefCell::new(VecDeque::new()),
             is_closed: Cell::new(false),
+            asked: RefCell::default(),
+            keeper_offer: Cell::default(),
         }));
         let request = PendingConnect {
             last_zxid_seen,
@@ -249,6 +266,7 @@ impl Driver {
             let is_write = OpCode::from_i32(*op).is_some_and(|op| op.is_client_request() && op.is_write());
             let is_idle = frames.is_empty() && conn.0.waiting.borrow().is_empty();
             conn.0.waiting.borrow_mut().push_back((xid, *op));
+            conn.0.asked.borrow_mut().insert(xid.0, (*op, body.clone()));
             if sent_as == SentAs::ReadsAtOnce && is_idle && !is_write {
                 self.read(&conn, xid, *op, body);
             } else {
@@ -342,7 +360,7 @@ impl Driver {
                 assert!(conn.0.waiting.borrow().is_empty(), "requests without a reply");
             }
             if conn.session() != SessionId::NONE {
-                check_stream(&drain(&mut conn.0.rope.borrow_mut()));
+                check_stream(&drain(&mut conn.0.rope.borrow_mut()), &conn.0.asked.borrow());
             }
         }
     }
@@ -370,7 +388,7 @@ impl Driver {
 }
 
 /// Checks that the replies have increasing xids, and zxids that never decrease.
-fn check_stream(bytes: &[u8]) {
+fn check_stream(bytes: &[u8], asked: &BTreeMap<i32, (i32, Vec<u8>)>) {
     let mut rest = bytes;
     let mut last_xid = 0;
     let mut last_zxid = 0;
@@ -386,6 +404,9 @@ fn check_stream(bytes: &[u8]) {
         } else if header.xid != Xid::PING {
             assert!(header.xid.0 > last_xid, "{} after {last_xid}", header.xid.0);
             last_xid = header.xid.0;
+            if let Some((op, body)) = asked.get(&last_xid).filter(|_| header.err == 0) {
+                check_results(*op, body, reader.rest());
+            }
         }
         if header.err != 0 {
             assert!(reader.is_at_end(), "an error reply has no record");

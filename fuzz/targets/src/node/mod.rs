@@ -5,7 +5,9 @@
 //! input, advances the clock, and checks all frames sent to clients.
 
 mod driver;
+mod keeper;
 mod requests;
+mod results;
 
 use zebu_proto::{SessionId, Zxid};
 use zebu_tree::Settings;
@@ -21,8 +23,20 @@ const STEPS_MAX: usize = 200;
 /// Lets several clients send requests to a `Node`. Replies must arrive in the order of the requests, and zxids must
 /// never decrease. Both the log and a snapshot must restore the tree.
 pub fn run(bytes: &[u8]) {
+    run_steps(bytes, false, step);
+}
+
+/// Like [`run`], with ClickHouse Keeper's extensions. Also checks that each reply to one has the form that its request asks for.
+pub fn run_with_keeper(bytes: &[u8]) {
+    run_steps(bytes, true, |driver, cursor| match cursor.byte() & 1 {
+        0 => keeper::batch(driver, cursor),
+        _ => step(driver, cursor),
+    });
+}
+
+fn run_steps(bytes: &[u8], has_keeper: bool, step: fn(&mut Driver, &mut Cursor<'_>)) {
     let mut cursor = Cursor::new(bytes);
-    let mut driver = Driver::new(tree_settings(cursor.byte()));
+    let mut driver = Driver::new(tree_settings(cursor.byte()), has_keeper);
     for _ in 0..STEPS_MAX {
         if cursor.is_at_end() {
             break;

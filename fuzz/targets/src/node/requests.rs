@@ -42,7 +42,7 @@ const DATA: [Option<&[u8]>; 7] = [
     Some(&[7; 9000]),
 ];
 
-const VERSIONS: [i32; 6] = [-1, 0, 1, -2, i32::MAX, i32::MIN];
+pub(super) const VERSIONS: [i32; 6] = [-1, 0, 1, -2, i32::MAX, i32::MIN];
 
 const WRITES: [OpCode; 11] = [
     OpCode::Create,
@@ -166,11 +166,11 @@ fn request(op: OpCode, cursor: &mut Cursor<'_>) -> Request<'static> {
     }
 }
 
-fn path(cursor: &mut Cursor<'_>) -> Cow<'static, str> {
+pub(super) fn path(cursor: &mut Cursor<'_>) -> Cow<'static, str> {
     Cow::Borrowed(cursor.choose(&PATHS))
 }
 
-fn is_set(cursor: &mut Cursor<'_>) -> bool {
+pub(super) fn is_set(cursor: &mut Cursor<'_>) -> bool {
     cursor.byte() & 1 != 0
 }
 
@@ -178,7 +178,7 @@ fn watcher_type(cursor: &mut Cursor<'_>) -> Option<WatcherType> {
     WatcherType::from_i32(cursor.byte().into())
 }
 
-fn create(op: OpCode, path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> CreateRequest<'static> {
+pub(super) fn create(op: OpCode, path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> CreateRequest<'static> {
     let ttl_ms = if op == OpCode::CreateTtl {
         cursor.choose(&[1, 10_000, 0, -1, i64::MAX])
     } else {
@@ -219,7 +219,7 @@ fn multi(
     MultiRequest { ops: ops.collect() }
 }
 
-fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
+pub(super) fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
     match cursor.below(6) {
         0 => MultiOp::Delete {
             path,

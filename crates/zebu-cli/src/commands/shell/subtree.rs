@@ -1,8 +1,9 @@
 //! Commands that operate on a node and all its descendants.
 
-use zebu_client::subtree::{Entry, Reads, Walk};
+use zebu_client::subtree::{Entry, Reads, Walk, remove_at_once};
 use zebu_client::{Client, child_path};
 
+use super::command::DEFAULT_BATCH;
 use super::error::{On as _, ShellError, Target};
 
 /// Maximum size of a delete transaction in bytes. Servers reject frames larger than `jute.maxbuffer`, 1 MiB by default.
@@ -81,7 +82,7 @@ pub(crate) fn walk(
 }
 
 /// Deletes a node and all nodes below it, with at most `batch` nodes per transaction. Returns the number of deleted
-/// nodes.
+/// nodes. [`DEFAULT_BATCH`] does not limit a server that can delete the subtree in one request.
 ///
 /// # Errors
 /// If some nodes cannot be read, in which case nothing is deleted. An error during deletion reports how many nodes were
@@ -92,6 +93,15 @@ pub(crate) fn delete(
     batch: usize,
     shown: impl Fn(&str) -> String,
 ) -> Result<usize, ShellError> {
+    client.wait_connected().reading(root)?;
+    let nodes_max = u32::try_from(batch)
+        .ok()
+        .filter(|_| batch != DEFAULT_BATCH)
+        .unwrap_or(u32::MAX);
+    let at_once = remove_at_once(client, root, -1, nodes_max);
+    if let Some(nodes) = at_once.map_err(|error| ShellError::on(error, Target::Write(shown(root))))? {
+        return Ok(nodes as usize);
+    }
     let mut paths = Vec::new();
     let denied = walk(client, root, false, &mut |path| {
         paths.push(path.to_owned());

@@ -17,6 +17,9 @@ use trees::{Route, Survey, Transfer, View};
 pub(crate) use usage::UsageError;
 use usage::{SERVER_FIRST, is_address, is_old_version};
 
+/// The number of nodes that `deleteall` puts into one multi.
+pub(crate) const DEFAULT_BATCH: usize = 1000;
+
 /// What scripts write after the path to ask for a watch. Before ZooKeeper 3.5, any word did, even `false`.
 const WATCH_WORDS: [&str; 9] = ["watch", "w", "true", "false", "1", "0", "yes", "y", "on"];
 
@@ -418,7 +421,7 @@ impl Given {
                 batch: self
                     .number("b", "batch size", 1, 100_000)?
                     .and_then(|size| usize::try_from(size).ok())
-                    .unwrap_or(1000),
+                    .unwrap_or(DEFAULT_BATCH),
                 path: self.path()?,
             },
             Verb::DelQuota => Command::DelQuota {

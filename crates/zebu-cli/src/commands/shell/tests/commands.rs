@@ -243,6 +243,28 @@ fn delete_removes_one_node_and_deleteall_a_subtree() {
 }
 
 #[test]
+fn deleteall_is_one_transaction_where_the_server_offers_that() {
+    use zebu_testkit::client::{Op, Session};
+
+    let server = TestServer::start_with(|config| config.keeper_enabled = true);
+    let mut shell = server.shell();
+    let mut other = Session::new(server.server.client_address(), 30_000);
+    let nodes = || std::iter::once("/a".to_owned()).chain((0..1200).map(|number| format!("/a/{number}")));
+    let creates = Op::Multi(nodes().map(|path| Op::create(path, b"")).collect());
+    // Plain deletes need no permission on a leaf, so they succeed after the recursive delete has been refused.
+    for (line, transactions) in [
+        ("deleteall /a", 1),
+        ("deleteall -b 500 /a", 3),
+        ("setAcl /a/7 world:anyone:r; deleteall /a", 4),
+    ] {
+        let before = other.ask(&creates).zxid;
+        line.split("; ").for_each(|command| drop(shell.ok(command)));
+        let after = other.ask(&Op::Exists("/a".into()));
+        assert_eq!((after.err, after.zxid - before), (-101, transactions), "{line}");
+    }
+}
+
+#[test]
 fn failed_deleteall_reports_how_many_nodes_were_deleted() {
     let server = TestServer::start();
     let mut shell = server.shell();

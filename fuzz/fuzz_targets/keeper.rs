@@ -1,0 +1,3 @@
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|bytes: &[u8]| zebu_fuzz_targets::node::run_with_keeper(bytes));
