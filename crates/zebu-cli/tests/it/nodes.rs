@@ -210,6 +210,10 @@ fn find_deletes_old_and_empty_nodes_but_no_held_lock() {
         1,
         "Insufficient permission : /kept/a",
     );
+    terminal
+        .ok("zebu put /shut ''; zebu shell create /shut/a '' world:anyone:r; zebu shell setAcl /shut world:anyone:rd");
+    terminal.says("zebu shell find /shut/a -delete", 1, "-force deletes without it");
+    assert_eq!(terminal.ok("zebu shell find /shut/a -delete -force"), "/shut/a\n");
 }
 
 /// Passes one connection on. Before the request with this number, calls `interfere`, and returns its result.

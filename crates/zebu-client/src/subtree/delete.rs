@@ -74,16 +74,20 @@ pub enum Fate {
     HasChildren,
     /// The server does not allow the delete.
     Refused(ErrorCode),
+    /// The server does not allow the create that would show whether the node has been replaced.
+    Unproven(ErrorCode),
 }
 
 /// Deletes the nodes that are still as their Stat says, children first, and reports the fate of each. The means are
 /// those of a [move](relocate), but each node has a transaction of its own, so that one change spares only one node.
+/// With `is_forced`, a node is also deleted where those means are not allowed.
 ///
 /// # Errors
 /// If the session fails.
 pub fn prune(
     client: &Client,
     nodes: Vec<(String, Stat)>,
+    is_forced: bool,
     report: &mut dyn FnMut(&str, Fate),
 ) -> Result<(), ClientError> {
     let mut nodes = Vec::from_iter(nodes.into_iter().map(|(path, stat)| Original { path, stat }));
@@ -91,6 +95,7 @@ pub fn prune(
     nodes.sort_by_cached_key(|node| std::cmp::Reverse(depth(node)));
     let mut pruning = Pruning {
         client,
+        is_forced,
         report,
         own_creates: HashMap::new(),
     };
@@ -102,6 +107,7 @@ pub fn prune(
 
 struct Pruning<'a> {
     client: &'a Client,
+    is_forced: bool,
     report: &'a mut dyn FnMut(&str, Fate),
     /// How many children this client has created below each parent, to prove its counter.
     own_creates: HashMap<String, u32>,
@@ -168,7 +174,7 @@ impl Pruning<'_> {
     }
 
     /// Deletes a node that is ephemeral, or whose ACL or quota forbids a pin. Replacing the node raises the counter of
-    /// its parent, so the transaction proves that counter, where that is permitted.
+    /// its parent, so the transaction proves that counter.
     fn delete_unpinned(&mut self, node: &Original) -> Result<Fate, ClientError> {
         let parent = path::event_parent(&node.path);
         let mut may_prove = true;
@@ -176,6 +182,9 @@ impl Pruning<'_> {
             let stats = self.stats([parent, &node.path].into_iter())?;
             if let Err(fate) = judge(node, stats[1], 0) {
                 return Ok(fate);
+            }
+            if let (Err(code), false) = (stats[0], self.is_forced) {
+                return Ok(Fate::Unproven(code));
             }
             let proof = stats[0].ok().filter(|_| may_prove).map(|stat| {
                 let path = parent.to_owned();
@@ -189,7 +198,10 @@ impl Pruning<'_> {
                 }
                 Err((_, error)) if error.may_pass() => self.client.catch_up()?,
                 Err((_, ClientError::Refused(ErrorCode::NoNode))) => {}
-                Err((None | Some(0 | 1), ClientError::Refused(_))) if proves => may_prove = false,
+                Err((None | Some(0), ClientError::Refused(code))) if proves && !self.is_forced => {
+                    return Ok(Fate::Unproven(code));
+                }
+                Err((None | Some(0), ClientError::Refused(_))) if proves => may_prove = false,
                 Err((_, error)) => return fate_after(error),
             }
         }

@@ -51,20 +51,28 @@ impl Chosen {
     }
 
     /// Deletes the nodes, and lists them afterwards: a reader that closes the output must not stop the work half-way.
-    pub(super) fn delete(self, client: &Client, chroot: &Chroot, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+    pub(super) fn delete(
+        self,
+        client: &Client,
+        chroot: &Chroot,
+        is_forced: bool,
+        sink: &mut Sink<'_>,
+    ) -> Result<(), ShellError> {
         let bar = progress("deleting", Some(self.nodes.len() as u64));
         let (mut deleted, mut refused) = (Vec::new(), None);
-        let (mut changed, mut parents) = (Spared::default(), Spared::default());
-        let result = subtree::prune(client, self.nodes, &mut |full, fate| {
+        let [mut changed, mut parents, mut unproven]: [Spared; 3] = Default::default();
+        let result = subtree::prune(client, self.nodes, is_forced, &mut |full, fate| {
             bar.inc(1);
             let path = chroot.strip(full);
             match fate {
                 Fate::Deleted => deleted.push(path.to_owned()),
                 Fate::Changed => changed.add(path),
                 Fate::HasChildren => parents.add(path),
-                Fate::Refused(code) => {
-                    refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
-                }
+                Fate::Unproven(_) => unproven.add(path),
+                Fate::Refused(_) => {}
+            }
+            if let Fate::Refused(code) | Fate::Unproven(code) = fate {
+                refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
             }
         });
         drop(bar);
@@ -75,6 +83,7 @@ impl Chosen {
             self.reserved.describe("the root and /zookeeper are never deleted"),
             changed.describe("changed meanwhile"),
             parents.describe("children are left"),
+            unproven.describe("the server refuses the create that would show a replacement; -force deletes without it"),
         ];
         let remarked = remarks.into_iter().flatten().try_for_each(|remark| sink.remark(remark));
         result?;

@@ -315,6 +315,10 @@ pub(crate) const COMMANDS: &[Spec] = &[
                 "delete",
                 "delete the nodes, unless they have changed meanwhile; ephemeral ones only with -type ephemeral",
             ),
+            flag(
+                "force",
+                "with -delete: also where ACLs, quotas or a full disk prevent the test for a replacement",
+            ),
         ],
         arguments: &[optional("path")],
         about: "list the nodes of a subtree that meet all conditions",

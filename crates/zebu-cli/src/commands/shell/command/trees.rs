@@ -41,6 +41,8 @@ pub(crate) struct Filter {
     pub(crate) depth_min: usize,
     /// Whether the nodes are deleted.
     pub(crate) deletes: bool,
+    /// Whether they are also deleted where a replacement cannot be noticed.
+    pub(crate) is_forced: bool,
 }
 
 /// A regular expression that can be compared.
@@ -110,6 +112,7 @@ impl Given {
             is_childless: self.has("empty"),
             depth_min: depth_min.and_then(|depth| depth.try_into().ok()).unwrap_or(0),
             deletes: self.has("delete"),
+            is_forced: self.has("force"),
             name: self
                 .value("name")
                 .map(|glob| pattern(glob, &regex_of(glob)))
