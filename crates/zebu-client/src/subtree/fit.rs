@@ -6,8 +6,9 @@ use zebu_proto::client::Request;
 use super::plan::{Action, Item, Plan};
 use crate::{Client, ClientError};
 
-/// A node that cannot exist, because nobody creates nodes in `/zookeeper/config`.
-const NOWHERE: &str = "/zookeeper/config/size";
+/// A node that cannot exist, because nobody creates nodes in `/zookeeper/config`. A zebu server does not report
+/// the size of a write to it.
+pub const SIZE_PROBE_PATH: &str = "/zookeeper/config/size";
 /// Requests of this size fit into any useful `jute.maxbuffer`.
 const SURELY_FITS: usize = 1024;
 
@@ -26,11 +27,11 @@ impl Plan {
             return Ok(None);
         };
         // The header has 8 bytes. Two lengths and the version have 4 each.
-        let padding = vec![0; bytes - 8 - 12 - NOWHERE.len()];
+        let padding = vec![0; bytes - 8 - 12 - SIZE_PROBE_PATH.len()];
         // A Java server closes the connection. Only if that happens twice is the size the cause.
         for _ in 0..2 {
             let request = Request::SetData {
-                path: NOWHERE.into(),
+                path: SIZE_PROBE_PATH.into(),
                 data: Some(&padding),
                 version: i32::MIN,
             };

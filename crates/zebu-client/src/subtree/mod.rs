@@ -20,6 +20,7 @@ use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
 
 use crate::{Client, ClientError, child_path};
 pub use delete::{Fate, prune, remove};
+pub use fit::SIZE_PROBE_PATH;
 pub use plan::{Action, Change, Existing, Plan, Summary};
 pub use relocate::relocate;
 pub use rise::{Number, Numbers, Rise, Way};
@@ -125,6 +126,9 @@ pub enum SubtreeError {
     /// Another client has interfered with a move.
     #[error("another client has changed {0}, so it was not moved")]
     Changed(String),
+    /// The caller has stopped a move.
+    #[error("the move was stopped")]
+    Stopped,
     /// A number of the node is lower than planned.
     #[error("the sequence counter or the version of {0} is too low, because another client has replaced the node")]
     Behind(String),

@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
 use zebu_node::{Close, ConnId};
+use zebu_proto::Millis;
 use zebu_tls::Records;
 
 use crate::clients::handshake;
@@ -83,8 +84,8 @@ struct Incoming {
 /// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
 /// [`crate::connection::limits::FrameRoom`].
 enum Room {
-    /// Reading is paused until enough memory is available for this frame.
-    Awaited(Reserving),
+    /// Reading is paused until enough memory is available for this frame, since this time.
+    Awaited(Reserving, Millis),
     /// Memory is reserved, so the whole frame can be received.
     Reserved(Reserved),
 }
@@ -396,7 +397,7 @@ impl Incoming {
             };
             let room = match frames.try_reserve(bytes) {
                 Some(reserved) => Room::Reserved(reserved),
-                None => Room::Awaited(frames.reserve(bytes)),
+                None => Room::Awaited(frames.reserve(bytes), self.shared.clock.mono()),
             };
             self.room = Some(Box::new(room));
         }
@@ -425,22 +426,26 @@ impl Incoming {
 
     /// Returns whether reading is paused because large frames on other connections use too much memory.
     fn awaits_room(&self) -> bool {
-        matches!(self.room.as_deref(), Some(Room::Awaited(_)))
+        matches!(self.room.as_deref(), Some(Room::Awaited(..)))
     }
 
     /// Returns the number of bytes reserved for the request being received, or `None` if no memory is reserved for it.
     fn reserved_bytes(&self) -> Option<usize> {
         match self.room.as_deref()? {
             Room::Reserved(reserved) => Some(reserved.bytes),
-            Room::Awaited(_) => None,
+            Room::Awaited(..) => None,
         }
     }
 
     /// Waits until memory has been reserved for the request being received. This is cancel-safe: if the future is
     /// dropped, the request keeps its place in the queue for memory.
     async fn wait_for_room(&mut self) {
-        if let Some(Room::Awaited(reserving)) = self.room.as_deref_mut() {
-            let reserved = reserving.await;
+        if let Some(Room::Awaited(reserving, since)) = self.room.as_deref_mut() {
+            let (reserved, since) = (reserving.await, *since);
+            // These frames take turns for many seconds, and no ordinary request waits for their room.
+            if self.is_long(frame_bytes(&self.kept)) {
+                self.conn.excuse_pause(since, self.shared.clock.mono());
+            }
             self.room = Some(Box::new(Room::Reserved(reserved)));
             self.note_state(Flow::Read);
         }

@@ -78,8 +78,9 @@ pub(crate) struct Requests {
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
     waits_for_room: Option<usize>,
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
-    /// register its watches again. The server handles a long list of watches in several steps.
-    next_watch: LostWatchesPosition,
+    /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
+    /// every idle connection holds this struct.
+    next_watch: Option<Box<LostWatchesPosition>>,
     /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
     /// requests. At most `NODE_LISTS_BYTES_MAX` bytes.
     node_lists_bytes: u32,
@@ -128,6 +129,10 @@ impl Requests {
     /// much memory server-wide.
     pub(crate) const fn waits_for_room(&self) -> bool {
         self.waits_for_room.is_some()
+    }
+
+    fn watch_position(&self) -> LostWatchesPosition {
+        self.next_watch.as_deref().copied().unwrap_or_default()
     }
 
     /// Handles as many of the complete requests in `bytes` as the limits allow.
@@ -301,7 +306,10 @@ impl<'a> Turn<'a> {
             return self.answer(frame, bytes);
         }
         // A `setWatches` request that this thread has checked stays here, with its position.
-        if let Some(list_bytes) = self.node_cost(&frame).filter(|_| !self.state.next_watch.is_checked()) {
+        if let Some(list_bytes) = self
+            .node_cost(&frame)
+            .filter(|_| !self.state.watch_position().is_checked())
+        {
             return self.gather(frame, list_bytes, bytes);
         }
         // Answer this read on the connection's own thread. It would occupy the node thread for too long, and all clients
@@ -409,13 +417,14 @@ impl<'a> Turn<'a> {
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
                 None if op_has(op, OpCode::sets_watches) => {
-                    let position = &mut self.state.next_watch;
+                    let position = self.state.next_watch.get_or_insert_default();
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
                         tally.add_events(resumed);
                         is_unfinished = true;
                         break;
                     }
+                    self.state.next_watch = None;
                     resumed.after()
                 }
                 None => replica.read(watches, &reader, xid, op, body, &mut queue.rope),

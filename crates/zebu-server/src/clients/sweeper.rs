@@ -137,7 +137,7 @@ struct Judge {
 
 impl Judge {
     fn fault(&self, conn: &Conn) -> Option<Fault> {
-        let (read, has_paused) = (conn.progress(), conn.sample_pause());
+        let (read, has_paused) = (conn.progress(), conn.sample_pause(self.now));
         let Some(session) = conn.session_handle() else {
             let until = conn
                 .awaits_session_until()
@@ -271,6 +271,23 @@ mod tests {
         conn.awaits_room.store(true, Ordering::Relaxed);
         assert_eq!(judge(INTERVAL_MS + 1).fault(&conn), None);
         assert_eq!(conn.session_handle().unwrap().touched(), Millis(INTERVAL_MS + 1));
+    }
+
+    #[tokio::test]
+    async fn client_that_had_to_wait_has_as_long_again_to_go_on() {
+        let conn = conn(1).await;
+        establish(&conn);
+        conn.reserved.store(12 << 20, Ordering::Relaxed);
+        conn.unfinished.store(128 << 10, Ordering::Relaxed);
+        conn.excuse_pause(Millis(0), Millis(3000));
+        let faults = [3500, 4000, 4500, 5500, 6000, 6500].map(|now| {
+            Judge {
+                is_crowded: true,
+                ..judge(now)
+            }
+            .fault(&conn)
+        });
+        assert_eq!(faults, [None, None, None, None, None, Some(Fault::Unfinished)]);
     }
 
     #[test]

@@ -75,6 +75,8 @@ pub(crate) struct Conn {
     unfinished_before: AtomicUsize,
     /// Whether the last periodic check found that the client was sending a large request too slowly.
     had_paused: AtomicBool,
+    /// See [`Conn::excuse_pause`].
+    excused_until: AtomicU64,
 }
 
 /// How much output a client has read recently. The server checks this periodically to find stalled clients.
@@ -139,6 +141,7 @@ impl Conn {
             unfinished: AtomicUsize::new(0),
             unfinished_before: AtomicUsize::new(0),
             had_paused: AtomicBool::new(false),
+            excused_until: AtomicU64::new(0),
         }
     }
 
@@ -260,14 +263,22 @@ impl Conn {
         self.has_no_output.load(Ordering::Acquire)
     }
 
+    /// Notes that the server reads again after a pause. The client's TCP may have doubled its own pauses meanwhile, and
+    /// can then stay silent for as long again.
+    pub(crate) fn excuse_pause(&self, since: Millis, now: Millis) {
+        const EXCUSED_MS_MAX: u64 = 30_000;
+        let until = now.plus(now.since(since).min(EXCUSED_MS_MAX));
+        self.excused_until.store(until.0, Ordering::Relaxed);
+    }
+
     /// Returns whether the client has stalled in the middle of sending a large request. The server calls this
     /// periodically. A client has stalled if it sent almost nothing during each of the last two intervals between
     /// calls.
-    pub(crate) fn sample_pause(&self) -> bool {
+    pub(crate) fn sample_pause(&self, now: Millis) -> bool {
         let bytes = self.unfinished.load(Ordering::Relaxed);
         let before = self.unfinished_before.swap(bytes, Ordering::Relaxed);
         let is_same = bytes >= before && ((bytes - before) as u64) < PROGRESS_BYTES_MIN;
-        let has_paused = bytes >= PARTIAL_BYTES_MIN && is_same;
+        let has_paused = bytes >= PARTIAL_BYTES_MIN && is_same && now.0 >= self.excused_until.load(Ordering::Relaxed);
         let had_paused = self.had_paused.swap(has_paused, Ordering::Relaxed);
         has_paused && had_paused
     }

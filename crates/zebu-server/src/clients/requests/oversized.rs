@@ -8,6 +8,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
+use zebu_client::subtree::SIZE_PROBE_PATH;
 use zebu_node::encode_multi_error;
 use zebu_proto::client::{
     LostWatches, MultiHeader, MultiOp, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head,
@@ -63,7 +64,10 @@ impl Turn<'_> {
         }
         let report = |excess, limit| {
             let path = path_in_head(op, &head[RequestHeader::BYTES..]);
-            self.report_oversized(excess, header.op, path.map(Into::into), [size, limit]);
+            // A copy asks for the limit in this way, and tells its user which node is too large.
+            if (op, path.as_deref()) != (OpCode::SetData, Some(SIZE_PROBE_PATH)) {
+                self.report_oversized(excess, header.op, path.map(Into::into), [size, limit]);
+            }
         };
         // Clients ignore the reply to `setWatches`. After an error, they would wait for events that never come.
         let bytes_max = match op.sets_watches() {
@@ -110,15 +114,15 @@ impl Turn<'_> {
         let Ok(Some(frame)) = RequestFrame::first(bytes, size) else {
             return Break((0, Flow::Read));
         };
-        if self.state.next_watch.is_checked() {
+        if self.state.watch_position().is_checked() {
             return Continue(frame);
         }
-        let lost = LostWatches::from(op, frame.body, self.state.next_watch);
+        let lost = LostWatches::from(op, frame.body, self.state.watch_position());
         let Ok(position) = lost.and_then(|lost| lost.check_portion(CHECKED_PER_TURN)) else {
             tracing::debug!(target: LOG_TARGET, peer = %self.conn.peer, "connection closed: a long setWatches request is malformed");
             return Break((0, Flow::Closed));
         };
-        self.state.next_watch = position;
+        self.state.next_watch = Some(Box::new(position));
         self.conn.is_choked.store(true, Ordering::Release);
         Break((0, Flow::Wait))
     }

@@ -1,7 +1,7 @@
 //! Handles requests that were held back for a long time because the server had too many requests in flight.
 
 use zebu_node::Answered;
-use zebu_proto::client::{LostWatchesPosition, ReplyHeader, RequestFrame, RequestHeader};
+use zebu_proto::client::{ReplyHeader, RequestFrame, RequestHeader};
 use zebu_proto::{ErrorCode, OpCode, Zxid};
 
 use super::{Flow, Handled, Turn};
@@ -57,7 +57,7 @@ impl Turn<'_> {
         if self.pause_if_in_flight() {
             return (0, Flow::Wait);
         }
-        self.state.next_watch = LostWatchesPosition::default();
+        self.state.next_watch = None;
         self.shared.stats.requests.throttled.add(1);
         let zxid = self.shared.replica.read().tree().last_zxid();
         let (xid, op) = (frame.xid, frame.op);
