@@ -140,7 +140,7 @@ fn help_lists_the_exit_codes_of_its_command() {
 
 /// The commands that use no client port. Every other command must have the common options. `backup save` joins an
 /// ensemble as an observer, with the servers and the protection of its `zoo.cfg`. `pod` passes the options on after `--`.
-const WITHOUT_SERVER: [&str; 10] = [
+const WITHOUT_SERVER: [&str; 11] = [
     "serve",
     "check-config",
     "backup",
@@ -151,6 +151,7 @@ const WITHOUT_SERVER: [&str; 10] = [
     "completions",
     "man",
     "pod",
+    "enter",
 ];
 
 #[test]
@@ -181,7 +182,9 @@ fn all_commands_have_the_common_options() {
                 );
             }
         }
-        let with_short = command.get_arguments().find(|arg| arg.get_short() == Some('s'));
+        let with_short = command
+            .get_arguments()
+            .find(|arg| arg.get_short() == Some('s') && !arg.is_hide_set());
         let expected = (!WITHOUT_SERVER.contains(&top)).then_some("server");
         assert_eq!(with_short.and_then(clap::Arg::get_long), expected, "{name}");
         if expected.is_none() {

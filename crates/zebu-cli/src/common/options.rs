@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
-use jiff::{Span, SpanRelativeTo};
+use jiff::{SignedDuration, Span, SpanRelativeTo};
 use zebu_client::{ClientConfig, Connector, Servers};
 use zebu_server::config::SystemProperties;
 
@@ -85,24 +85,33 @@ impl SessionOptions {
     }
 }
 
+/// Parses a duration of any length. The unit is required.
+pub(crate) fn unbounded_duration(text: &str) -> Option<Duration> {
+    let span: Span = text.parse().ok()?;
+    span.to_duration(SpanRelativeTo::days_are_24_hours())
+        .ok()?
+        .try_into()
+        .ok()
+}
+
 /// Parses a duration such as `500ms`, `2m` or `7d`. The unit is required.
 pub(crate) fn duration_with_unit(text: &str) -> Result<Duration, &'static str> {
-    let parsed = text
-        .parse()
-        .and_then(|span: Span| span.to_duration(SpanRelativeTo::days_are_24_hours()));
-    let duration = parsed.ok().and_then(|duration| Duration::try_from(duration).ok());
-    // The bound keeps sums with the present time from overflowing.
+    bounded(unbounded_duration(text))
+}
+
+/// Parses a duration. A last number without a unit means seconds.
+pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
+    match text.parse::<SignedDuration>().or_else(|_| format!("{text}s").parse()) {
+        Ok(parsed) => bounded(parsed.try_into().ok()),
+        Err(_) => duration_with_unit(text),
+    }
+}
+
+/// The bound keeps sums with the present time from overflowing.
+fn bounded(duration: Option<Duration>) -> Result<Duration, &'static str> {
     duration
         .filter(|duration| duration.as_secs() <= u32::MAX.into())
         .ok_or("expected a duration such as 500ms, 30s, 5m, 2h or 7d")
-}
-
-/// Parses a duration. A number alone means seconds.
-pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
-    duration_with_unit(text).or_else(|error| match text.parse::<f64>() {
-        Ok(_) => duration_with_unit(&format!("{text}s")),
-        Err(_) => Err(error),
-    })
 }
 
 /// Parses a duration into milliseconds. A number alone means milliseconds.
@@ -161,5 +170,25 @@ mod tests {
         for wrong in ["", "0", "-1s", "1us", "11s", "5x", "1mo", "99999999999d"] {
             assert!(timeout_ms(10_000)(wrong).is_err(), "{wrong}");
         }
+    }
+
+    #[test]
+    fn spellings_of_released_builds_keep_their_meaning() {
+        for text in [
+            "90",
+            "+90",
+            "90 ",
+            "1m30",
+            "1m 30s",
+            "1,5m",
+            "PT1M30",
+            "PT90S",
+            "00:01:30",
+            "90 seconds",
+            "90000ms",
+        ] {
+            assert_eq!(duration(text), Ok(Duration::from_secs(90)), "{text}");
+        }
+        assert_eq!(unbounded_duration("9999w"), Some(Duration::from_hours(9999 * 7 * 24)));
     }
 }

@@ -17,7 +17,7 @@ use super::{failed, help, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
 use crate::common::json::escaped;
 use crate::common::log::Log;
-use crate::common::options::{Defines, duration_with_unit, unless_json};
+use crate::common::options::{Defines, unbounded_duration, unless_json};
 use crate::common::size::size;
 use crate::common::store::StoreWriting;
 
@@ -55,6 +55,8 @@ pub(crate) struct Options {
     /// Print the result as JSON.
     #[arg(long)]
     json: bool,
+    #[arg(short, long, hide = true, value_name = "HOST:PORT", value_parser = refuse_server)]
+    server: Option<String>,
     #[command(flatten)]
     defines: Defines,
     #[command(flatten)]
@@ -137,8 +139,15 @@ fn show_progress(metrics: &Metrics, ended: &mpsc::Receiver<()>) {
     }
 }
 
+/// A client port tells neither how the quorum ports are protected, nor where a standalone server has its files.
+fn refuse_server(_: &str) -> Result<String, &'static str> {
+    Err(
+        "a backup does not use the client port; name the zoo.cfg of a server with --config FILE, or copy nodes with zebu shell -s HOST:PORT export PATH",
+    )
+}
+
 /// Parses a duration that may have days. The unit is required: `--keep 7` must not remove all but seven seconds.
 fn period(text: &str) -> Result<Duration, &'static str> {
-    let duration = duration_with_unit(text).ok().filter(|duration| duration.as_secs() > 0);
+    let duration = unbounded_duration(text).filter(|duration| duration.as_secs() > 0);
     duration.ok_or("expected a duration such as 90s, 15m, 12h, 7d or 4w")
 }

@@ -18,9 +18,9 @@ use jiff::tz::TimeZone;
 use zebu_store::records::{Records, RecordsError};
 use zebu_store::{LogDamage, LogFile, RealDisk, SnapshotFile, SnapshotProblem, StoreError};
 
-use crate::common::exit_codes;
 use crate::common::snapshot::RECORD_BYTES_MAX;
 use crate::common::text::one_line;
+use crate::common::{exit_codes, json};
 
 /// Print the transactions in a log file, or the nodes in a snapshot.
 ///
@@ -39,7 +39,7 @@ pub(crate) struct Inspect {
     /// Print the data of the nodes in a snapshot, in Base64.
     #[arg(short, long)]
     data: bool,
-    /// Print a snapshot's node sizes as JSON that the ncdu disk usage viewer can read.
+    /// Print a snapshot's node sizes as JSON that the ncdu disk usage viewer can read. A log stays text.
     #[arg(long, conflicts_with = "data")]
     json: bool,
     /// Emulate a Java ZooKeeper tool. Takes the tool's class name, followed by its arguments. Used by the scripts in
@@ -77,8 +77,6 @@ enum InspectError {
     EarlyEnd { copy: PathBuf, error: RecordsError },
     #[error("input ended before the question was answered; use -y to answer yes to all")]
     NoAnswer,
-    #[error("{} is a log, and --json is for snapshots; zebu history --json lists changes", .0.display())]
-    NoSnapshot(PathBuf),
     #[error("{}: there is no node {node}", path.display())]
     NoNode { path: PathBuf, node: String },
 }
@@ -110,8 +108,12 @@ impl Inspect {
     fn print(&self, path: &Path, out: &mut dyn Write) -> Result<(), InspectError> {
         let zone = TimeZone::system();
         match FileKind::of(path)? {
-            FileKind::Log if self.json => Err(InspectError::NoSnapshot(path.to_owned())),
-            FileKind::Log => log::print(path, &zone, out),
+            FileKind::Log => {
+                if self.json {
+                    json::note("a log is printed as text; zebu history --json lists changes".to_owned());
+                }
+                log::print(path, &zone, out)
+            }
             FileKind::Snapshot(file) if self.json => snapshot::print_sizes(&file, out),
             FileKind::Snapshot(file) => snapshot::print(&file, self.data, &zone, out),
         }
