@@ -2,10 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::env;
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
+use clap::builder::TypedValueParser;
+use clap::parser::ValueSource;
 use zebu_proto::text;
 
 /// The variable that names the file.
@@ -36,11 +39,42 @@ pub(super) struct OptionsFile {
     values: BTreeMap<String, String>,
 }
 
+/// Reads the file that the option or the variable names.
+#[derive(Clone)]
+pub(super) struct Reader;
+
+impl TypedValueParser for Reader {
+    type Value = OptionsFile;
+
+    fn parse_ref(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        name: &OsStr,
+    ) -> Result<OptionsFile, clap::Error> {
+        self.parse_ref_(command, arg, name, ValueSource::CommandLine)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &clap::Command,
+        arg: Option<&clap::Arg>,
+        name: &OsStr,
+        source: ValueSource,
+    ) -> Result<OptionsFile, clap::Error> {
+        let read = move |name: &str| OptionsFile::read(name, source);
+        read.parse_ref(command, arg, name)
+    }
+}
+
 impl OptionsFile {
-    /// Reads a file. The empty name, as from an empty variable, stands for no file.
-    pub(super) fn read(name: &str) -> Result<Self, String> {
+    /// Reads a file. An empty variable stands for no file.
+    fn read(name: &str, source: ValueSource) -> Result<Self, String> {
+        let is_from_variable = source == ValueSource::EnvVariable;
         if name.is_empty() {
-            return Ok(Self::default());
+            return is_from_variable
+                .then(Self::default)
+                .ok_or("the name of the file is empty".to_owned());
         }
         let mut bytes = Vec::new();
         let read = File::open(name).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
@@ -49,7 +83,7 @@ impl OptionsFile {
         }
         let (path, mut values) = (PathBuf::from(name), parse(&text::decode(&bytes))?);
         // A file on the command line was chosen for this command. One in the environment yields to other variables.
-        if env::var_os(VARIABLE).is_some_and(|named| named == name) {
+        if is_from_variable {
             let is_set = |variable| env::var_os(variable).is_some_and(|value| !value.is_empty());
             for (option, _) in VALUED.iter().filter(|(_, variable)| variable.is_some_and(is_set)) {
                 values.remove(*option);
@@ -86,8 +120,7 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         let line = line.trim_start_matches('-');
         let (name, rest) = line.split_at(line.find(['=', ' ', '\t']).unwrap_or(line.len()));
         let value = rest.trim_start().strip_prefix('=').unwrap_or(rest).trim_start();
-        let unquoted = |quote: char| value.strip_prefix(quote)?.strip_suffix(quote);
-        let value = unquoted('"').or(unquoted('\'')).unwrap_or(value);
+        let value = bare(value).ok_or_else(|| format!("line {number}: a quote must enclose the whole value"))?;
         let names = VALUED.map(|(name, _)| name);
         let fault = match (names.contains(&name), SWITCHES.contains(&name)) {
             (true, _) if value.is_empty() => format!("{name} needs a value"),
@@ -104,6 +137,17 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
     Ok(values)
 }
 
+/// Returns a value without its quotes, and without a comment after it.
+fn bare(value: &str) -> Option<&str> {
+    if let Some(quote) = value.chars().next().filter(|first| matches!(first, '"' | '\'')) {
+        let (inner, rest) = value[1..].split_once(quote)?;
+        return (rest.is_empty() || rest.trim_start().starts_with('#')).then_some(inner);
+    }
+    let mut befores = value.match_indices('#').map(|(at, _)| &value[..at]);
+    let before_comment = befores.find(|before| before.is_empty() || before.ends_with(char::is_whitespace));
+    Some(before_comment.unwrap_or(value).trim_end())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -118,7 +162,7 @@ mod tests {
             Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes)),
         ] {
             std::fs::write(&path, bytes).unwrap();
-            let file = OptionsFile::read(path.to_str().unwrap()).unwrap();
+            let file = OptionsFile::read(path.to_str().unwrap(), ValueSource::CommandLine).unwrap();
             assert_eq!(file.text("server").unwrap(), "a:1,b:2");
             assert_eq!(file.text("user").unwrap(), "ann");
             assert_eq!(file.file("trust-store").unwrap(), dir.path().join("my ca.pem"));
@@ -131,6 +175,8 @@ mod tests {
         for (text, expected) in [
             ("tls\nann:secret", "line 2: expected one of server, "),
             ("tls=secret", "line 1: tls must be true or false"),
+            ("user 'secret", "line 1: a quote must enclose"),
+            ("user = # secret", "line 1: user needs a value"),
             ("user", "line 1: user needs a value"),
             ("user a\nuser secret", "line 2: user is set twice"),
             ("user a\njaas b", "user and jaas exclude each other"),
@@ -138,5 +184,11 @@ mod tests {
             let error = parse(text).unwrap_err();
             assert!(error.starts_with(expected) && !error.contains("secret"), "{error}");
         }
+    }
+
+    #[test]
+    fn comment_is_no_part_of_a_value() {
+        let values = parse("server = a:1/app # prod\nuser = a#b\njaas-section 'x # y' # z\ntls\t# on").unwrap();
+        assert_eq!(Vec::from_iter(values.values()), ["x # y", "a:1/app", "", "a#b"]);
     }
 }

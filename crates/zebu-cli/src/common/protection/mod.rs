@@ -27,7 +27,7 @@ const SECTION: &str = "Client";
 #[command(next_help_heading = "TLS and logins")]
 pub(crate) struct ProtectionOptions {
     /// Read the options of this section and --server from this file, one in each line, as in trust-store=ca.pem.
-    #[arg(long, value_name = "FILE", env = file::VARIABLE, hide_env_values = true, value_parser = OptionsFile::read)]
+    #[arg(long, value_name = "FILE", env = file::VARIABLE, hide_env_values = true, value_parser = file::Reader)]
     options_file: Option<OptionsFile>,
     /// Read USER:PASSWORD from this file, and log in as `addauth digest` does. Alternatively, set ZEBU_AUTH.
     #[arg(long, value_name = "FILE")]
