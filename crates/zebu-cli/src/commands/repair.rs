@@ -12,6 +12,7 @@ use clap::Args;
 use zebu_store::{EpochFile, RealDisk, RepairRequest, VERSION_DIR, list_logs, list_snapshots, noted_damage};
 
 use crate::common::exit_codes;
+use crate::common::processes::is_in_use;
 
 /// Have a member's data replaced with the leader's, or accept the loss of damaged data.
 ///
@@ -76,6 +77,7 @@ impl Repair {
                 "this is not the dataDir of a server that has run; dataLogDir will not do",
             ));
         }
+        // In a running server, a request would wait for damage that nobody has judged.
         if damage.is_none() && is_in_use(&dir) {
             return Err(io::Error::other("its server is running, and has found no damage"));
         }
@@ -118,12 +120,6 @@ fn is_data_dir(dir: &Path) -> io::Result<bool> {
     let has_own_log =
         !list_logs(&RealDisk, &inner).map_err(io::Error::other)?.is_empty() && inner.join("zebu.newest-log").exists();
     Ok(has_epoch || has_marker || has_snapshot || !has_own_log)
-}
-
-/// Returns whether a zebu server holds the lock of `dir`. A request would wait there for damage that nobody has judged.
-fn is_in_use(dir: &Path) -> bool {
-    let lock = File::open(dir.join(VERSION_DIR).join("zebu.lock"));
-    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 
 /// Creates the durable file of a request, and its folder, for the owner of `dir`.

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
 use std::process::{Child, Command, ExitStatus};
 use std::time::Duration;
 use std::{fs, io, thread};
@@ -10,6 +11,7 @@ use std::{fs, io, thread};
 use rustix::process::{Pid, Signal, kill_process};
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithRawSiginfo;
+use zebu_store::VERSION_DIR;
 
 use crate::common::exit_codes::Failure;
 
@@ -60,14 +62,9 @@ pub(crate) enum Origin {
 
 /// Calls `handle` on another thread for each of the `signals`. Under `nohup`, SIGHUP stays ignored.
 pub(crate) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + Send + 'static) -> Result<(), Failure> {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status
-        .lines()
-        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    let ignores_hangups = ignored.is_some_and(|mask| mask & 1 != 0);
     let numbers = signals
         .iter()
-        .filter(|signal| !(**signal == Signal::HUP && ignores_hangups));
+        .filter(|signal| !(**signal == Signal::HUP && is_ignored(**signal)));
     let mut signals =
         SignalsInfo::<WithRawSiginfo>::new(numbers.map(|signal| signal.as_raw())).map_err(unsupervised)?;
     thread::spawn(move || {
@@ -82,6 +79,15 @@ pub(crate) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + S
         }
     });
     Ok(())
+}
+
+/// Returns whether the parent has told this process to ignore a signal.
+pub(crate) fn is_ignored(signal: Signal) -> bool {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    ignored.is_some_and(|mask| mask & (1 << (signal.as_raw() - 1)) != 0)
 }
 
 /// Makes this process the parent of its orphaned descendants, so that not even a daemon escapes [`descendants`].
@@ -118,6 +124,12 @@ pub(crate) fn descendants(root: Pid) -> Vec<Pid> {
         parents.extend(below);
     }
     found
+}
+
+/// Returns whether a zebu server holds the lock of this data directory.
+pub(crate) fn is_in_use(dir: &Path) -> bool {
+    let lock = fs::File::open(dir.join(VERSION_DIR).join("zebu.lock"));
+    lock.is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(fs::TryLockError::WouldBlock)))
 }
 
 /// Sends a signal to each process.

@@ -61,6 +61,8 @@ struct Local {
     members: Vec<Member>,
     /// The user's `-D` settings that apply to all members.
     shared: Vec<String>,
+    /// The locked folder of the ensemble.
+    _lock: File,
 }
 
 /// Runs `count` servers until a signal arrives.
@@ -159,6 +161,7 @@ impl Local {
         };
         let root = path::absolute(&config.data_dir).map_err(|error| failed(&config.data_dir, error))?;
         let folder = |id: u16| root.join(format!("server-{id}"));
+        let lock = lock(&root, folder)?;
         check_reusable(&root, count, folder)?;
         let members = Vec::from_iter((0..count).map(|index| Member {
             id: index + 1,
@@ -185,7 +188,11 @@ impl Local {
             .filter(|define| !OWN_KEYS.contains(&key_of(define)))
             .cloned()
             .collect();
-        Ok(Self { members, shared })
+        Ok(Self {
+            members,
+            shared,
+            _lock: lock,
+        })
     }
 
     /// Returns a member that has ended since the last call, with its exit code.
@@ -239,7 +246,7 @@ impl Local {
         }
         let (table, servers) = (table(&rows), self.connect_string());
         print(format_args!(
-            "{table}\nfor other commands:  export ZEBU_SERVER={servers}\n{hint}\nCtrl-C stops all servers, and their data stays."
+            "{table}\nfor other commands:  export ZEBU_SERVER={servers}\n{hint}\nCtrl-C stops these processes, but no server that you start again by hand. The data stays."
         ));
     }
 }
@@ -319,6 +326,24 @@ fn check(config: &Config) -> Result<(IpAddr, u16), Failure> {
     Ok((
         host.unwrap_or(Ipv4Addr::LOCALHOST.into()),
         config.client.map_or(0, |listen| listen.port),
+    ))
+}
+
+/// Locks the folder, so that the files of a running ensemble are never rewritten. A member may run without a supervisor.
+fn lock(root: &Path, folder: impl Fn(u16) -> PathBuf) -> Result<File, Failure> {
+    let opened = fs::create_dir_all(root).and_then(|()| File::open(root));
+    let lock = opened.map_err(|error| failed(root, error))?;
+    let user = match lock.try_lock() {
+        Err(fs::TryLockError::WouldBlock) => "another zebu serve --ensemble".to_owned(),
+        Err(fs::TryLockError::Error(error)) => return Err(failed(root, error)),
+        Ok(()) => match (1..=super::MEMBERS_MAX).find(|id| processes::is_in_use(&folder(*id))) {
+            Some(id) => format!("server {id}"),
+            None => return Ok(lock),
+        },
+    };
+    Err(failed(
+        root,
+        format_args!("in use by {user}; stop it, or choose another folder with -D dataDir=FOLDER"),
     ))
 }
 
