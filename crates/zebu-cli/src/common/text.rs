@@ -8,7 +8,8 @@ use crate::common::json;
 pub(crate) fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
-        match c.is_control() {
+        // These characters break a line too, or reverse the order in which the rest of it is shown.
+        match c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
             true => shown.extend(c.escape_default()),
             false => shown.push(c),
         }

@@ -154,3 +154,14 @@ fn copy_makes_its_transactions_smaller_until_the_server_accepts_them() {
     let output = trial.zebu(&format!("shell -s SERVER set /copy {}", "x".repeat(20_000)));
     assert_line(&output, &["jute.maxbuffer"]);
 }
+
+#[test]
+fn hidden_nodes_of_one_size_are_each_reported() {
+    let mut trial = Trial::start();
+    for path in ["/a", "/b"] {
+        trial.client.create(path, &[0; 9000]);
+        trial.zebu(&format!("shell -s SERVER setAcl {path} digest:ann:x:r"));
+    }
+    let report = trial.zebu("doctor SERVER");
+    assert_eq!(report.matches("a path that you may not see").count(), 2, "{report}");
+}

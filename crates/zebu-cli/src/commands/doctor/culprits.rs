@@ -22,11 +22,15 @@ pub(super) fn examine(ask: &Ask, auth: Option<&str>, seen: &[Seen], findings: &m
     let answers: Vec<_> = answers.into_iter().flatten().collect();
     let mut named = BTreeSet::new();
     for (server, culprits) in &answers {
-        for culprit in culprits {
+        for (at, culprit) in culprits.iter().enumerate() {
             // All members have the same nodes, but their own clients.
             let is_of_client = matches!(culprit.kind.as_str(), "request" | "reply");
-            let unnamed_value = culprit.path.is_none().then_some(culprit.value);
-            if !is_of_client && !named.insert((&culprit.kind, &culprit.path, unnamed_value)) {
+            // Hidden nodes differ only in their value, and in their place among those with that value.
+            let alike = culprits[..at]
+                .iter()
+                .filter(|other| other.path.is_none() && (&other.kind, other.value) == (&culprit.kind, culprit.value));
+            let unnamed = culprit.path.is_none().then(|| (culprit.value, alike.count()));
+            if !is_of_client && !named.insert((&culprit.kind, &culprit.path, unnamed)) {
                 continue;
             }
             let subject = match &culprit.path {

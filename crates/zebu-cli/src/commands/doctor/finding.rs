@@ -137,6 +137,7 @@ mod tests {
         let text = "ok       clock: set by chronyd\nwarning  disk: slow\\u{1b}[2J\n         use another one\n\
                     no problems, but warnings\n";
         assert_eq!(findings.text(false), text);
+        assert_eq!(one_line("/ä\u{202e}b"), "/ä\\u{202e}b");
         assert_eq!(findings.text(true), text.split_once('\n').unwrap().1);
         let json: serde_json::Value = serde_json::from_str(&findings.json(true)).unwrap();
         assert_eq!(json["worst"], "warning");
