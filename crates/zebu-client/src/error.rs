@@ -111,6 +111,9 @@ pub enum Loss {
     /// The server closed the connection.
     #[error("the server closed the connection")]
     Closed,
+    /// None of several servers gave a session, and this one accepted the connection and closed it.
+    #[error("{0} is up but does not serve clients, as without a quorum; zebu status shows why")]
+    NotServing(String),
     /// The server sent nothing for a long time, not even replies to pings.
     #[error("the server sent nothing for {} ms", .0.as_millis())]
     Silent(Duration),
@@ -158,6 +161,9 @@ impl Loss {
 
     /// Returns whether the same request may succeed on another connection.
     pub const fn may_pass(&self) -> bool {
-        matches!(self, Self::Io { .. } | Self::Closed | Self::Silent(_))
+        matches!(
+            self,
+            Self::Io { .. } | Self::Closed | Self::NotServing(_) | Self::Silent(_)
+        )
     }
 }

@@ -94,6 +94,11 @@ pub enum ServersError {
     /// A server's host is invalid. IPv6 addresses need brackets to separate them from the port.
     #[error("{0:?} is not a host; write an IPv6 address in brackets, as in [::1]:2181")]
     Host(String),
+    /// A server's host has only digits. The system would take 5 for the address 0.0.0.5.
+    #[error(
+        "{0:?} is a number, not a host; write HOST:PORT, as in localhost:2181, or put -- before a value that starts with -s"
+    )]
+    Number(String),
     /// The chroot, which starts at the connect string's first slash, is not a valid path.
     #[error("{0:?} is not a valid path for a chroot")]
     Chroot(String),
@@ -154,6 +159,10 @@ fn parse_server(text: &str) -> Result<Server, ServersError> {
     if host.is_empty() || (host.contains(':') != text.starts_with('[')) {
         return Err(ServersError::Host(text.into()));
     }
+    // `0:2181` is a customary name for this machine.
+    if host.bytes().all(|byte| byte.is_ascii_digit()) && (host != "0" || port.is_empty()) {
+        return Err(ServersError::Number(host.into()));
+    }
     let port = match port.strip_prefix(':') {
         None if port.is_empty() => DEFAULT_PORT,
         None => return Err(ServersError::Host(text.into())),
@@ -188,6 +197,7 @@ mod tests {
         check(",a:1,, b:2,/app", "a:1,b:2/app", "/app");
         check("a:1,b/app/x", "a:1,b:2181/app/x", "/app/x");
         check("::1:2182,0:0:0:0:0:0:0:1:7", "[::1]:2182,[0:0:0:0:0:0:0:1]:7", "");
+        check("0:1,10.0.0.5,5a", "0:1,10.0.0.5:2181,5a:2181", "");
         check("a:1/", "a:1", "");
         check("[::1]:2182,[fe80::1]", "[::1]:2182,[fe80::1]:2181", "");
     }
@@ -198,6 +208,10 @@ mod tests {
             ("", ServersError::Empty(String::new())),
             (" , ,", ServersError::Empty(" , ,".into())),
             ("/app", ServersError::Empty("/app".into())),
+            ("5", ServersError::Number("5".into())),
+            ("0", ServersError::Number("0".into())),
+            ("a:1,2182/app", ServersError::Number("2182".into())),
+            ("5:2181", ServersError::Number("5".into())),
             ("a:x", ServersError::Port("x".into())),
             ("a:0", ServersError::Port("0".into())),
             ("a:70000", ServersError::Port("70000".into())),

@@ -395,20 +395,27 @@ impl Session {
     /// start.
     fn connect_to_any(&self, next: &mut usize) -> Result<Connection, AttemptError> {
         let servers = &self.config.servers;
-        let mut last = Loss::Pending;
+        let (mut last, mut not_serving) = (Loss::Pending, None);
         for _ in 0..servers.len() {
             let server = &servers[*next % servers.len()];
             *next = (*next + 1) % servers.len();
             match self.connect_to(server) {
                 Ok(connection) => return Ok(connection),
                 Err(error @ (AttemptError::Expired | AttemptError::AuthFailed)) => return Err(error),
+                // A server that is up says more about the ensemble than one that is down.
+                Err(AttemptError::Lost(Loss::Closed)) if servers.len() > 1 => {
+                    not_serving = Some(Loss::NotServing(server.to_string()));
+                }
                 Err(AttemptError::Lost(loss)) => last = loss,
             }
             if matches!(self.phase(), SessionState::Ended(_)) {
                 break;
             }
         }
-        Err(last.into())
+        Err(not_serving
+            .filter(|_| last.may_pass() || matches!(last, Loss::Pending))
+            .unwrap_or(last)
+            .into())
     }
 
     fn connect_to(&self, server: &Server) -> Result<Connection, AttemptError> {

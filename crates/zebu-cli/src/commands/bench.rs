@@ -282,7 +282,7 @@ fn failed(load: &Load, error: &BenchError) -> Failure {
         BenchError::Parameters(text) => return Failure::of_arguments(text.clone()),
         // The first session of the command was accepted, so the server was there.
         BenchError::Connect {
-            source: ClientError::NotConnected(Loss::Closed | Loss::Io { .. }),
+            source: ClientError::NotConnected(Loss::Closed | Loss::NotServing(_) | Loss::Io { .. }),
             ..
         } if load.connections > 1 => {
             "; if the server runs, it may accept fewer connections from one address (maxClientCnxns)"

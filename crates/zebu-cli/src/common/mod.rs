@@ -17,4 +17,5 @@ pub(crate) mod snapshot;
 pub(crate) mod source;
 pub(crate) mod store;
 pub(crate) mod text;
+pub(crate) mod value;
 pub(crate) mod verdict;

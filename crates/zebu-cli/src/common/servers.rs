@@ -8,7 +8,7 @@ use zebu_client::{Server, Servers};
 use crate::common::exit_codes::Failure;
 use crate::common::protection::ProtectionOptions;
 
-const VARIABLE: &str = "ZEBU_SERVER";
+pub(crate) const VARIABLE: &str = "ZEBU_SERVER";
 const DEFAULT: &str = "localhost:2181";
 
 /// The servers that a command talks to.

@@ -49,6 +49,9 @@ fn every_command_takes_its_server_from_option_file_or_variable_in_this_order() {
                 "--options-file options -s 127.0.0.1:option",
                 "\"option\" is not a port",
             ),
+            ("ZEBU_OPTIONS_FILE=options", "--options-file options", "\"file\""),
+            ("", "--options-file ''", "the name of the file is empty"),
+            ("ZEBU_OPTIONS_FILE=", "", "\"variable\""),
             ("ZEBU_OPTIONS_FILE=options", "", "\"variable\""),
             ("ZEBU_OPTIONS_FILE=options ZEBU_SERVER=", "", "\"file\""),
         ] {
@@ -85,6 +88,12 @@ fn options_file_holds_a_login() {
     terminal.ok("zebu shell --options-file prod/options create /private 1 auth::cdrwa");
     terminal.says("zebu get /private", 1, "no permission for /private");
     assert_eq!(terminal.ok("ZEBU_OPTIONS_FILE=prod/options zebu get /private"), "1");
+    terminal.write("other", format!("server = {}", server.address()));
+    terminal.says(
+        "ZEBU_OPTIONS_FILE=prod/options zebu get --options-file other /private",
+        1,
+        "no permission",
+    );
     terminal.says(
         "zebu get /private --options-file prod/login",
         2,
@@ -133,8 +142,32 @@ fn json_on_a_terminal_is_valid_and_has_no_control_characters() {
             "{line}: {text}"
         );
     }
+    let typed = terminal.ok("echo 'get /a' | TERM=xterm script -qec 'zebu shell --json >/dev/tty' /dev/null");
+    let shown = typed.replace("get /a\r\n", "").replace("\r\n", "");
+    assert!(
+        serde_json::from_str::<Value>(&shown).is_ok() && !shown.contains(char::is_control),
+        "{typed:?}"
+    );
+    terminal.says("zebu shell get --json /no", 1, r#"{"error":{"code":"NoNode""#);
+    assert_eq!(terminal.ok("zebu shell find /a -data --json"), "");
+    let log = format!("{}/version-2/log.1", server.data().display());
+    terminal.says(
+        &format!("zebu inspect --json {log} >out && grep -q EOF out"),
+        0,
+        "printed as text",
+    );
     let failure = terminal.run(&format!("zebu shell --json --from {} get /no", server.data().display()));
     let document: Value = serde_json::from_slice(&failure.stderr).unwrap();
     assert_eq!(document["error"]["code"], "NoNode");
     assert!(document["notes"].to_string().contains("Moment: "), "{document}");
+}
+
+#[test]
+fn backup_says_what_takes_the_place_of_a_server() {
+    let terminal = Terminal::new(ports::refusing());
+    terminal.says(
+        "zebu backup save -s $ZEBU_SERVER --to backup",
+        2,
+        "zoo.cfg of a server with --config",
+    );
 }

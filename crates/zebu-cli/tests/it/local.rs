@@ -52,9 +52,17 @@ fn local_ensemble_keeps_its_data_and_ends_with_its_supervisor() {
     terminal.ok(&format!("grep -F 'the console is at {}' {}", rows[0][4], rows[0][5]));
     let port = rows[0][3].rsplit(':').next().unwrap();
     terminal.says(&format!("{SERVE} 3 -D clientPort={port}"), 1, "are not all free");
+    terminal.ok("cat zebu-data/*/zoo.cfg >before");
+    terminal.says(&format!("{SERVE} 3"), 1, "in use by another zebu serve");
     terminal.ok(&format!("kill {}", local.0.id()));
     assert!(end_of(&mut local.0).success() && is_gone(&rows));
 
+    terminal.says(
+        &format!("flock -F zebu-data/server-2/version-2/zebu.lock sh -c '{SERVE} 3'"),
+        1,
+        "in use by server 2",
+    );
+    terminal.ok("cat zebu-data/*/zoo.cfg | cmp before");
     terminal.says(&format!("{SERVE} 5"), 2, "has 3 servers");
     terminal.says(&format!("{SERVE} 3 -D dataLogDir=logs"), 2, "takes no dataLogDir");
     let (local, rows) = start(&mut terminal, "");
@@ -90,6 +98,11 @@ fn lost_quorum_comes_first_with_the_missing_servers() {
             });
             assert!(!text.contains("ask again") && !text.contains("remove it"), "{text}");
         }
+        terminal.says(
+            "zebu shell get /",
+            1,
+            &format!("{survivor} is up but does not serve clients"),
+        );
         until("the supervisor reports", || {
             terminal.ok("cat out").contains("server 3 has ended")
         });

@@ -2,6 +2,7 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::unix::process::ExitStatusExt as _;
 use std::thread;
 
 use zebu_testkit::client::{Mode, Op, Session};
@@ -44,6 +45,44 @@ fn files_become_values_byte_for_byte_and_come_back() {
     terminal.says("zebu put /large/a </dev/zero", 1, "too large");
     terminal.says(&format!("zebu put {} 1", "/large".repeat(1001)), 1, "levels deep");
     terminal.says("zebu get /large", 1, "/large does not exist");
+}
+
+#[test]
+fn values_pass_through_streams_and_links_and_a_failure_keeps_the_old_one() {
+    let (_server, terminal) = start();
+    assert_eq!(
+        terminal.ok(": | zebu put /a && printf new | zebu shell set -f - /a && zebu shell get -f - /a"),
+        "new"
+    );
+    terminal.says("echo 'set -f - /a' | zebu shell", 1, "it has the commands");
+    for line in ["put /a", "put /a <&-", "shell set -f - /a"] {
+        terminal.says(&format!("zebu {line}"), 1, "pass ''");
+    }
+    for (line, expected) in [
+        ("zebu shell get -f /dev/stdout /a", "new"),
+        (
+            "printf old >log; zebu shell get -f /dev/stdout /a >>log; cat log",
+            "oldnew",
+        ),
+        ("mkfifo pipe; zebu shell get -f pipe /a & cat pipe", "new"),
+        ("ln -s file link; zebu shell get -f link /a; cat file", "new"),
+        (
+            "echo longer >file; chmod 640 file; zebu shell get -f link /a; cat file; stat -c %a file",
+            "new640\n",
+        ),
+        (
+            "echo old >file; trap '' XFSZ; ulimit -f 0; zebu shell get -f file /a || cat file",
+            "old\n",
+        ),
+        ("ls -A", "file\nlink\nlog\npipe\n"),
+    ] {
+        assert_eq!(terminal.ok(line), expected, "{line}");
+    }
+    terminal.says(
+        "head -c 2000000 /dev/zero | zebu shell set -f - /a",
+        1,
+        "jute.maxbuffer",
+    );
 }
 
 #[test]
@@ -100,7 +139,12 @@ fn word_after_a_command_of_the_shell_is_not_ignored() {
         0,
         "put -s before the command",
     );
-    terminal.says("zebu shell create /b -s 127.0.0.1:1", 0, "put -s before the command");
+    terminal.says("zebu shell create /b -s 127.0.0.1:1", 1, "put -s before the command");
+    terminal.says("zebu shell set /a -s localhost", 1, "write set -s PATH localhost");
+    terminal.says("zebu shell create /n- -s data", 0, "for the data");
+    terminal.says("zebu shell get /a -s other", 1, "unexpected argument");
+    terminal.says("zebu shell get /a watcher && zebu shell stat /a no", 0, "for -w");
+    assert_eq!(terminal.ok("zebu get /a"), "1");
 }
 
 #[test]
@@ -115,6 +159,7 @@ fn lines_of_a_quoted_value_never_run_as_commands() {
         assert!(terminal.ok(shell).ends_with("[kept, zookeeper]\n"));
         for wrong in [
             "set /kept 'a\ndeleteall /kept\n",
+            "set /kept 'a\nthe users' list\ndeleteall /kept\nend'\n",
             "set /kept 'a\nit's\ndeleteall /kept\n'\n",
         ] {
             terminal.write("script", wrong);
@@ -159,6 +204,7 @@ fn import_refuses_before_it_writes() {
         "too large",
     );
     assert_eq!(terminal.ok("zebu ls"), "zookeeper\n");
+    assert!(terminal.ok("zebu doctor; true").contains("limits: no node"));
     export(&[("/new".into(), 0), ("/new/b".into(), 1_048_504)]);
     terminal.ok("cat export | zebu shell import");
 }
@@ -186,6 +232,7 @@ fn find_deletes_old_and_empty_nodes_but_no_held_lock() {
     ];
     assert_eq!(conditions.map(count), [302, 0, 302, 0, 300, 1]);
     terminal.says("zebu shell find /locks -older 7 -delete", 1, "with a unit");
+    terminal.says("zebu shell find /locks -data '' -delete", 1, "no empty pattern");
     terminal.says("zebu shell find -delete", 1, "needs a path");
     terminal.says(
         "zebu shell --zkcli find /locks ! -name old-1 -delete",
@@ -218,6 +265,15 @@ fn find_deletes_old_and_empty_nodes_but_no_held_lock() {
 
 /// Passes one connection on. Before the request with this number, calls `interfere`, and returns its result.
 fn relay(listener: &TcpListener, to: SocketAddr, number: usize, interfere: impl FnOnce() -> bool) -> Option<bool> {
+    let (mut interfere, mut result) = (Some(interfere), None);
+    relay_each(listener, to, |index, _| {
+        result = result.or(interfere.take_if(|_| index == number).map(|interfere| interfere()));
+    });
+    result
+}
+
+/// Passes one connection on, and shows each request with its number to `look` first.
+fn relay_each(listener: &TcpListener, to: SocketAddr, mut look: impl FnMut(usize, &[u8])) {
     let (mut client, mut server) = (listener.accept().unwrap().0, TcpStream::connect(to).unwrap());
     let (mut replies, mut back) = (server.try_clone().unwrap(), client.try_clone().unwrap());
     thread::spawn(move || io::copy(&mut replies, &mut back).and_then(|_| back.shutdown(Shutdown::Both)));
@@ -227,12 +283,10 @@ fn relay(listener: &TcpListener, to: SocketAddr, number: usize, interfere: impl 
         frame.resize(4 + u32::from_be_bytes(frame[..].try_into().unwrap()) as usize, 0);
         client.read_exact(&mut frame[4..]).map(|()| frame)
     };
-    let (mut interfere, mut result) = (Some(interfere), None);
     for (index, frame) in std::iter::from_fn(|| pass().ok()).enumerate() {
-        result = result.or(interfere.take_if(|_| index == number).map(|interfere| interfere()));
+        look(index, &frame);
         server.write_all(&frame).unwrap();
     }
-    result
 }
 
 #[test]
@@ -273,4 +327,36 @@ fn find_spares_a_node_that_is_changed_or_replaced_at_any_moment() {
             assert!(spared >= 5, "{kind}, {replaces}: {spared}");
         }
     }
+}
+
+#[test]
+fn interrupted_find_and_mv_leave_no_pins_and_say_what_they_have_done() {
+    let (server, terminal) = start();
+    let (listener, mut other) = (TcpListener::bind("127.0.0.1:0").unwrap(), session(&server));
+    let at = listener.local_addr().unwrap();
+    other.create("/p", b"");
+    (0..300).for_each(|number| other.create(&format!("/p/{number}"), b""));
+    for command in ["find /p -mindepth 1 -delete", "mv /p /q"] {
+        let before = terminal.ok("zebu ls /p").lines().count();
+        let mut shell = terminal
+            .command(&format!("exec zebu shell -s {at} {command} >out 2>said"))
+            .spawn()
+            .unwrap();
+        let (pid, mut is_sent) = (shell.id(), false);
+        // Tests may run with SIGINT ignored, and SIGTERM is treated alike.
+        relay_each(&listener, server.address().parse().unwrap(), |_, frame| {
+            if !is_sent && frame.windows(8).any(|part| part == b".zebu-mv") {
+                terminal.ok(&format!("kill -TERM {pid}"));
+                is_sent = true;
+            }
+        });
+        assert_eq!(shell.wait().unwrap().signal(), Some(15), "{command}");
+        assert_eq!(terminal.ok("cat said"), "interrupted\n");
+        assert!(!terminal.ok("zebu ls -r /").contains(".zebu-mv"));
+        if command.starts_with("find") {
+            let [listed, left] = ["cat out", "zebu ls /p"].map(|line| terminal.ok(line).lines().count());
+            assert!(listed > 0 && left > 0 && listed + left == before, "{listed} and {left}");
+        }
+    }
+    assert_eq!(terminal.ok("zebu ls"), "q\nzookeeper\n");
 }

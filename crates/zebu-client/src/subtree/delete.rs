@@ -80,7 +80,8 @@ pub enum Fate {
 
 /// Deletes the nodes that are still as their Stat says, children first, and reports the fate of each. The means are
 /// those of a [move](relocate), but each node has a transaction of its own, so that one change spares only one node.
-/// With `is_forced`, a node is also deleted where those means are not allowed.
+/// With `is_forced`, a node is also deleted where those means are not allowed. `is_stopped` is asked whenever no
+/// node is pinned.
 ///
 /// # Errors
 /// If the session fails.
@@ -88,6 +89,7 @@ pub fn prune(
     client: &Client,
     nodes: Vec<(String, Stat)>,
     is_forced: bool,
+    is_stopped: &dyn Fn() -> bool,
     report: &mut dyn FnMut(&str, Fate),
 ) -> Result<(), ClientError> {
     let mut nodes = Vec::from_iter(nodes.into_iter().map(|(path, stat)| Original { path, stat }));
@@ -102,6 +104,7 @@ pub fn prune(
     let levels = nodes.chunk_by(|a, b| depth(a) == depth(b));
     levels
         .flat_map(|level| level.chunks(PINNED_MAX))
+        .take_while(|_| !is_stopped())
         .try_for_each(|part| pruning.delete(part))
 }
 

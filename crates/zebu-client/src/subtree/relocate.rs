@@ -60,6 +60,7 @@ impl Original {
 
 /// Moves the subtree `from` to `to`. A small subtree moves in one transaction; a large one is copied and then deleted.
 /// `review` may change or reject the plan for the copy. `progress` counts nodes as they are read, written and deleted.
+/// `is_stopped` is asked before the copy, and between the transactions that delete.
 ///
 /// # Errors
 /// If a node is ephemeral, cannot be copied or deleted, or is changed by another client. No data is lost.
@@ -69,6 +70,7 @@ pub fn relocate<E: From<SubtreeError>>(
     existing: Existing,
     review: &dyn Fn(&mut Plan) -> Result<(), E>,
     progress: &dyn Fn(u64),
+    is_stopped: &dyn Fn() -> bool,
 ) -> Result<Summary, E> {
     if relative(from, to).or(relative(to, from)).is_some() {
         return Err(SubtreeError::Overlap(from.to_owned(), to.to_owned()).into());
@@ -81,6 +83,7 @@ pub fn relocate<E: From<SubtreeError>>(
         attempts += 1;
         let (mut nodes, mut originals) = (Vec::new(), Vec::new());
         for read in read(client, from, None)? {
+            go_on(is_stopped)?;
             let (node, stat) = read?;
             let path = node.path.clone();
             if node.is_ephemeral() {
@@ -94,10 +97,11 @@ pub fn relocate<E: From<SubtreeError>>(
         let mut plan = Plan::new(client, Subtree::new(nodes), existing, &|_| {})?;
         review(&mut plan)?;
         check_complete(&plan)?;
+        go_on(is_stopped)?;
         let room = ATOMIC_BYTES_MAX.checked_sub(originals.iter().map(Original::bytes).sum());
         // A transaction cannot set the ACL of an existing node.
         if !room.is_some_and(|room| plan.fits(room)) || plan.items.iter().any(Item::changes_acl) {
-            return Ok(move_in_parts(client, &mut plan, &originals, progress)?);
+            return Ok(move_in_parts(client, &mut plan, &originals, progress, is_stopped)?);
         }
         plan.set_working_acls(client, 0..plan.items.len())?;
         let moved = replace(client, &originals, &plan.all_ops().collect::<Vec<_>>());
@@ -105,6 +109,14 @@ pub fn relocate<E: From<SubtreeError>>(
             Err(SubtreeError::Changed(_)) if attempts < ATTEMPTS_MAX => {}
             result => return Ok(result.map(|()| plan.summary())?),
         }
+    }
+}
+
+fn go_on(is_stopped: &dyn Fn() -> bool) -> Result<(), SubtreeError> {
+    if is_stopped() {
+        Err(SubtreeError::Stopped)
+    } else {
+        Ok(())
     }
 }
 
@@ -129,6 +141,7 @@ fn move_in_parts(
     plan: &mut Plan,
     mut originals: &[Original],
     progress: &dyn Fn(u64),
+    is_stopped: &dyn Fn() -> bool,
 ) -> Result<Summary, SubtreeError> {
     let summary = plan.apply(client, progress)?;
     check_complete(plan)?;
@@ -136,6 +149,7 @@ fn move_in_parts(
     // Leave the source whole if it has changed during the copy.
     check_unchanged(client, originals, |now, then| *now == then.stat).map_err(partly)?;
     while !originals.is_empty() {
+        go_on(is_stopped).map_err(partly)?;
         let (part, rest) = originals.split_at(txn::fitting(originals.iter().map(Original::bytes), txn::BYTES_MAX));
         replace(client, part, &[]).map_err(partly)?;
         progress(part.len() as u64);

@@ -72,6 +72,7 @@ impl Options {
         let unreachable = |error: ClientError| {
             let hint = match error {
                 ClientError::NotConnected(Loss::Closed) => "; see zebu status. A port for TLS needs --trust-store",
+                ClientError::NotConnected(Loss::NotServing(_)) => ". A port for TLS needs --trust-store",
                 ClientError::NotConnected(_) => "; -s or the variable ZEBU_SERVER names the server",
                 _ => "",
             };

@@ -1,7 +1,7 @@
 //! `zebu put` and `zebu rm`.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _, Read as _, Write};
+use std::io::{self, IsTerminal as _, Write};
 
 use clap::Args;
 use serde_json::json;
@@ -11,9 +11,9 @@ use zebu_proto::{AclList, CreateMode, ErrorCode, path};
 use super::{CODES, Fault, Options, parse_path};
 use crate::common::exit_codes::{self, Failure};
 use crate::common::json;
-use crate::common::options::FRAME_BYTES_MAX;
 use crate::common::path::{NodePath, TOO_DEEP};
 use crate::common::size::size;
+use crate::common::value::{self, SMALL_BYTES_MAX};
 
 /// How often `put` tries again while other clients create and delete the node or its parents.
 const ATTEMPTS_MAX: usize = 10;
@@ -58,10 +58,11 @@ impl Put {
                     "the server's jute.maxbuffer may be too small for {}",
                     size(value.len() as u64)
                 );
+                let is_large = full.len() + value.len() > SMALL_BYTES_MAX;
                 let advice = match &error {
-                    ClientError::Refused(ErrorCode::BadArguments) => limit,
-                    ClientError::ConnectionLost(_) => format!("{UNKNOWN_OUTCOME}, or {limit}"),
-                    ClientError::Timeout(_) => UNKNOWN_OUTCOME.to_owned(),
+                    ClientError::Refused(ErrorCode::BadArguments) if is_large => limit,
+                    ClientError::ConnectionLost(_) if is_large => format!("{UNKNOWN_OUTCOME}, or {limit}"),
+                    ClientError::ConnectionLost(_) | ClientError::Timeout(_) => UNKNOWN_OUTCOME.to_owned(),
                     _ => return Fault::at(&self.path, error),
                 };
                 Fault::at(&self.path, error).advised(&advice)
@@ -82,13 +83,7 @@ impl Put {
         if io::stdin().is_terminal() && !self.options.json {
             json::note("Type the value, and end it with control-D.".to_owned());
         }
-        let (mut value, limit) = (Vec::new(), FRAME_BYTES_MAX as u64);
-        match io::stdin().take(limit).read_to_end(&mut value) {
-            Ok(FRAME_BYTES_MAX) => Err(format!("the value is too large: it has {} or more", size(limit))),
-            Ok(_) => Ok(value),
-            Err(error) => Err(format!("cannot read standard input: {error}")),
-        }
-        .map_err(Failure::of_server)
+        value::read_input().map_err(|error| Failure::of_server(format!("cannot read standard input: {error}")))
     }
 
     /// Returns the new version, or `None` if the node was created.

@@ -11,8 +11,9 @@ use zebu_proto::text::{self, Encoding, Text};
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
 use super::run::Flow;
+use super::script::Script;
 use super::sink::{Format, Sink};
-use super::{events, output, report, words, zk_cli};
+use super::{events, output, report, zk_cli};
 
 /// Runs every line, even if an earlier one failed. The exit code is 1 if any line failed.
 ///
@@ -34,9 +35,8 @@ pub(super) fn run(
     let mut last_code = 0;
     let mut has_failed = false;
     let mut has_quit = false;
-    let mut line = Vec::new();
-    let mut lines = decoded(lines).map_err(ShellError::Input)?;
-    while read_command(&mut lines, &mut line)? {
+    let mut script = Script::new(decoded(lines).map_err(ShellError::Input)?, format.surplus());
+    while let Some(line) = script.next_command()? {
         match context.run_line(&line, &mut sink) {
             Ok(Flow::Go) if line.trim_ascii().is_empty() => {}
             Ok(Flow::Go) => last_code = 0,
@@ -47,7 +47,7 @@ pub(super) fn run(
             // Like zkCli, run the remaining commands even if the reader has closed the pipe, as in `zkCli.sh <
             // commands.txt | head`.
             Err(error) if format == Format::ZkCli && error.is_broken_pipe() => last_code = 0,
-            Err(error @ ShellError::Output(_)) => return Err(error),
+            Err(error @ (ShellError::Output(_) | ShellError::Interrupted)) => return Err(error),
             Err(error) => {
                 last_code = zk_cli::exit_code(&error, format);
                 has_failed = true;
@@ -77,34 +77,6 @@ fn decoded(input: &mut dyn BufRead) -> io::Result<impl BufRead> {
         head = text::decode(&head).into_bytes();
     }
     Ok(Cursor::new(head).chain(input))
-}
-
-/// Reads the lines of the next command: a quoted value can have several. Returns `false` at the end of the input.
-///
-/// # Errors
-/// If it is unclear where a value ends. The script must then stop, because the next line may be a part of the value.
-fn read_command(lines: &mut dyn BufRead, command: &mut Vec<u8>) -> Result<bool, ShellError> {
-    command.clear();
-    let (mut line, mut open) = (Vec::new(), None);
-    while read_line(lines, &mut line)? {
-        command.extend(open.map(|_| b'\n'));
-        command.extend(&line);
-        open = words::open_after(open, &line).map_err(ShellError::Script)?;
-        if open.is_none() {
-            return Ok(true);
-        }
-    }
-    open.map_or(Ok(false), |quote| Err(ShellError::Script(words::Unclosed(quote))))
-}
-
-/// Reads the next line and removes its line ending. Returns `false` at the end of the input.
-fn read_line(lines: &mut dyn BufRead, line: &mut Vec<u8>) -> Result<bool, ShellError> {
-    line.clear();
-    let count = lines.read_until(b'\n', line).map_err(ShellError::Input)?;
-    if line.pop_if(|last| *last == b'\n').is_some() {
-        line.pop_if(|last| *last == b'\r');
-    }
-    Ok(count > 0)
 }
 
 /// Returns a callback that prints watch events between command results, as zkCli does. With `Format::ZkCli`, the

@@ -11,7 +11,7 @@ use zebu_client::{ClientError, Loss};
 use zebu_proto::ErrorCode;
 
 use super::command::UsageError;
-use super::words::Unclosed;
+use super::script::Unclear;
 use crate::common::exit_codes::Failure;
 use crate::common::path::{NodePath, TOO_DEEP};
 use crate::common::protection::ProtectionError;
@@ -103,8 +103,11 @@ pub(crate) enum ShellError {
     #[error("cannot read commands: {0}")]
     Input(io::Error),
     /// It is unclear where a value in a script ends.
-    #[error("{0}, or ends within a word of a later line; the rest of the script has not run")]
-    Script(Unclosed),
+    #[error(transparent)]
+    Script(Unclear),
+    /// A signal has arrived, and the command has stopped where it could.
+    #[error("interrupted")]
+    Interrupted,
     /// The session's thread cannot be started.
     #[error("cannot start a session: {0}")]
     Session(io::Error),
@@ -156,6 +159,7 @@ impl TransferError {
             Self::Subtree(SubtreeError::PartlyWritten(..) | SubtreeError::PartlyMoved(_)) => {
                 "the same command with -overwrite does the rest"
             }
+            Self::Subtree(SubtreeError::Stopped) => "nothing was changed",
             Self::Subtree(SubtreeError::Changed(_)) => "stop the clients that write there, and try again",
             Self::Subtree(_) | Self::TooDeep(_) | Self::Import(..) | Self::Export(..) => return None,
         })
@@ -184,13 +188,15 @@ pub(crate) enum Target {
     Write(String),
     /// A node to create.
     Create(String),
+    /// A node to change or create, with a value that may exceed the server's limit.
+    Large(String),
 }
 
 impl Target {
     pub(crate) fn path(&self) -> Option<&str> {
         match self {
             Self::Session => None,
-            Self::Read(path) | Self::Write(path) | Self::Create(path) => Some(path),
+            Self::Read(path) | Self::Write(path) | Self::Create(path) | Self::Large(path) => Some(path),
         }
     }
 }
@@ -236,6 +242,17 @@ impl ShellError {
         Self::Client { error, target }
     }
 
+    /// Notes that the request was large, if the server's answer can mean that.
+    pub(crate) fn of_large_request(self) -> Self {
+        match self {
+            Self::Client {
+                error: error @ ClientError::Refused(ErrorCode::BadArguments),
+                target: Target::Write(path) | Target::Create(path),
+            } => Self::on(error, Target::Large(path)),
+            other => other,
+        }
+    }
+
     /// Returns whether this error means that the program reading our output has closed the pipe. That does not count as
     /// a failure.
     pub(crate) fn is_broken_pipe(&self) -> bool {
@@ -264,6 +281,7 @@ impl ShellError {
             | Self::File { .. }
             | Self::Input(_)
             | Self::Script(_)
+            | Self::Interrupted
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -290,6 +308,7 @@ impl ShellError {
             | Self::File { .. }
             | Self::Input(_)
             | Self::Script(_)
+            | Self::Interrupted
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -317,6 +336,7 @@ impl ShellError {
             | Self::File { .. }
             | Self::Input(_)
             | Self::Script(_)
+            | Self::Interrupted
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -365,8 +385,11 @@ fn hint(error: &ClientError, target: &Target) -> Option<String> {
                 .into(),
         ),
         ClientError::NotConnected(Loss::Closed) => Some(
-            "the server may be starting, without a quorum, or at its limit of connections (maxClientCnxns): try again, or try another server. A port for TLS needs --trust-store"
+            "the server may be starting, without a quorum, or at its limit of connections (maxClientCnxns): try again, or see zebu status. A port for TLS needs --trust-store"
                 .into(),
+        ),
+        ClientError::NotConnected(Loss::NotServing(_)) => Some(
+            "it may also be starting, or at its limit of connections (maxClientCnxns). A port for TLS needs --trust-store".into(),
         ),
         ClientError::NotConnected(loss) | ClientError::ConnectionLost(loss)
             if matches!(loss, Loss::Garbage(_) | Loss::UnexpectedReply { .. }) =>
@@ -380,7 +403,7 @@ fn hint(error: &ClientError, target: &Target) -> Option<String> {
             Some(format!("allow it with --max-frame {length}"))
         }
         ClientError::ConnectionLost(_) | ClientError::Timeout(_) => match target {
-            Target::Write(path) | Target::Create(path) => Some(format!(
+            Target::Write(path) | Target::Create(path) | Target::Large(path) => Some(format!(
                 "the change may or may not have been made: check with stat {path}. A Java server also closes the connection if a request exceeds its jute.maxbuffer"
             )),
             Target::Session | Target::Read(_) => Some("try again".into()),
@@ -415,8 +438,8 @@ fn hint_for_code(code: ErrorCode, target: &Target) -> Option<String> {
         ErrorCode::NoAuth => format!("getAcl {path} shows who has permission; addauth presents credentials"),
         ErrorCode::BadVersion => format!("stat {path} shows the current version; without -v the version is not checked"),
         ErrorCode::QuotaExceeded => format!("listquota on {path} or a node above it shows the limits"),
-        ErrorCode::BadArguments if matches!(target, Target::Write(_) | Target::Create(_)) => {
-            "if the request is large, it may exceed the server's jute.maxbuffer; nothing was changed".into()
+        ErrorCode::BadArguments if matches!(target, Target::Large(_)) => {
+            "the request may exceed the server's jute.maxbuffer; nothing was changed".into()
         }
         ErrorCode::NoWatcher => "watches belong to the session that set them".into(),
         ErrorCode::Unimplemented => {

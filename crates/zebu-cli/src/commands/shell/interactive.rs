@@ -20,8 +20,9 @@ use super::complete::complete;
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
 use super::run::Flow;
+use super::script::Script;
 use super::sink::{Format, Sink};
-use super::{events, output, report, words, zk_cli};
+use super::{events, output, report, zk_cli};
 use crate::common::text::visible_text;
 
 /// Maximum number of lines in the history file.
@@ -84,11 +85,20 @@ fn read_commands(
                 let _ = editor.append_history(history);
             }
         }
-        for line in words::lines(&line) {
-            match context.borrow_mut().run_line(line, &mut sink) {
+        let mut commands = vec![Ok(line.clone().into_bytes())];
+        if line.contains('\n') {
+            let mut pasted = Script::new(line.as_bytes(), format.surplus());
+            commands = Vec::from_iter(std::iter::from_fn(|| pasted.next_command().transpose()));
+        }
+        for command in commands {
+            match command.and_then(|command| context.borrow_mut().run_line(command, &mut sink)) {
                 Ok(Flow::Go) => {}
                 Ok(Flow::Quit) => return Ok(()),
-                Err(error @ ShellError::Output(_)) => return Err(error),
+                Err(error @ (ShellError::Output(_) | ShellError::Interrupted)) => return Err(error),
+                Err(error @ ShellError::Script(_)) => {
+                    report(&error, format);
+                    break;
+                }
                 Err(error) => report(&error, format),
             }
         }

@@ -19,11 +19,13 @@ mod follow;
 mod help;
 mod import;
 mod interactive;
+mod interrupt;
 mod json;
 mod outcome;
 mod prune;
 mod quota;
 mod run;
+mod script;
 mod sink;
 mod spec;
 mod subtree;
@@ -49,11 +51,13 @@ use zebu_client::{Protection, Servers};
 use crate::common::protection::{JavaProperties, ProtectionError, ProtectionOptions};
 use crate::common::servers::ServerOption;
 use crate::common::source::Browse;
+use crate::common::text::visible_text;
 use crate::common::{exit_codes, options};
 use command::Command;
 use context::{Announce, Context, Settings};
 use error::ShellError;
 use sink::{ForTerminal, Format, Sink, write_error};
+use spec::Spec;
 use words::Word;
 
 /// Read and change a tree: run one command, or open a prompt.
@@ -118,10 +122,26 @@ pub(crate) struct Shell {
 }
 
 impl Shell {
-    pub(crate) fn run(mut self) -> ExitCode {
-        // Other commands take --json at the end, and no command of the shell has such an option.
-        let may_be_option = !self.zkcli && !self.command.iter().any(|word| word == "--");
-        if self.command.pop_if(|word| may_be_option && word == "--json").is_some() {
+    pub(crate) fn run(self) -> ExitCode {
+        let code = self.run_commands();
+        interrupt::deliver();
+        code
+    }
+
+    /// Finds `--json` among the words of the command. Other commands take it anywhere, and none of the shell has it.
+    fn json_position(&self) -> Option<usize> {
+        let spec = self.command.iter().find_map(|word| Spec::find(word.to_str()?));
+        let is_valued = |word: &OsString| {
+            let name = word.to_str()?.strip_prefix('-')?;
+            spec?.option(name.trim_start_matches('-'))?.value
+        };
+        let options = self.command.split(|word| word == "--").next()?;
+        (1..options.len()).find(|at| options[*at] == "--json" && is_valued(&options[at - 1]).is_none())
+    }
+
+    fn run_commands(mut self) -> ExitCode {
+        if let Some(at) = self.json_position().filter(|_| !self.zkcli) {
+            self.command.remove(at);
             self.json = true;
             crate::common::json::request();
         }
@@ -195,8 +215,9 @@ impl Shell {
     }
 
     fn run_in(self, settings: Settings, servers: Servers, format: Format) -> Result<ExitCode, ShellError> {
-        if self.command.is_empty() && io::stdin().is_terminal() && io::stdout().is_terminal() {
-            crate::common::json::print_notes();
+        // A prompt and its editor would put text and control characters between the documents.
+        if self.command.is_empty() && format != Format::Json && io::stdin().is_terminal() && io::stdout().is_terminal()
+        {
             return interactive::run(settings, servers, format);
         }
         if format == Format::ZkCli {
@@ -220,6 +241,9 @@ fn one_command(
     let announce: Announce = match format {
         Format::ZkCli => zk_cli::announce(),
         Format::Text | Format::Json => {
+            if let Some(remark) = command::check_last_words(&words, &servers)? {
+                crate::common::json::note(visible_text(&remark));
+            }
             if let Ok(Some(Command::AddWatch { .. })) = Command::parse(&words) {
                 return follow::run(&words, settings, servers, format, &mut *output()).map(|()| ExitCode::SUCCESS);
             }

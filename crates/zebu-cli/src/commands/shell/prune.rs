@@ -4,6 +4,7 @@ use zebu_client::subtree::{self, Entry, Fate};
 use zebu_client::{Client, ClientError};
 
 use super::error::{ShellError, Target};
+use super::interrupt::{self, Deferral};
 use super::outcome::Outcome;
 use super::sink::Sink;
 use crate::common::options::progress;
@@ -58,23 +59,30 @@ impl Chosen {
         is_forced: bool,
         sink: &mut Sink<'_>,
     ) -> Result<(), ShellError> {
+        let _deferral = Deferral::begin();
         let bar = progress("deleting", Some(self.nodes.len() as u64));
         let (mut deleted, mut refused) = (Vec::new(), None);
         let [mut changed, mut parents, mut unproven]: [Spared; 3] = Default::default();
-        let result = subtree::prune(client, self.nodes, is_forced, &mut |full, fate| {
-            bar.inc(1);
-            let path = chroot.strip(full);
-            match fate {
-                Fate::Deleted => deleted.push(path.to_owned()),
-                Fate::Changed => changed.add(path),
-                Fate::HasChildren => parents.add(path),
-                Fate::Unproven(_) => unproven.add(path),
-                Fate::Refused(_) => {}
-            }
-            if let Fate::Refused(code) | Fate::Unproven(code) = fate {
-                refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
-            }
-        });
+        let result = subtree::prune(
+            client,
+            self.nodes,
+            is_forced,
+            &interrupt::is_pending,
+            &mut |full, fate| {
+                bar.inc(1);
+                let path = chroot.strip(full);
+                match fate {
+                    Fate::Deleted => deleted.push(path.to_owned()),
+                    Fate::Changed => changed.add(path),
+                    Fate::HasChildren => parents.add(path),
+                    Fate::Unproven(_) => unproven.add(path),
+                    Fate::Refused(_) => {}
+                }
+                if let Fate::Refused(code) | Fate::Unproven(code) = fate {
+                    refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
+                }
+            },
+        );
         drop(bar);
         let listed = deleted.into_iter().try_for_each(|path| sink.put(&Outcome::Path(path)));
         let remarks = [

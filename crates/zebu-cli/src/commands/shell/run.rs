@@ -1,17 +1,17 @@
 //! Executes shell commands.
 
 use std::fs::{self, File};
-use std::io::{Read as _, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 
 use zebu_client::{Client, ClientError};
 use zebu_proto::ErrorCode;
 
-use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, Surplus, UsageError};
+use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, UsageError};
 use super::context::Context;
 use super::error::{On as _, ShellError, TransferError};
 use super::events;
 use super::help;
+use super::interrupt;
 use super::outcome::Outcome;
 use super::quota::Quota;
 use super::sink::{Format, Sink};
@@ -19,8 +19,8 @@ use super::subtree::{self, Visit};
 use super::survey;
 use super::transfer::Job;
 use super::words::{self, Word};
-use crate::common::options::FRAME_BYTES_MAX;
 use crate::common::path::{Chroot, NodePath};
+use crate::common::value;
 
 /// The node that contains the ensemble's configuration. Its path is never relative to the chroot.
 const CONFIG: &str = "/zookeeper/config";
@@ -54,11 +54,7 @@ impl Context {
     /// # Errors
     /// If the command fails. The shell remains usable.
     pub(crate) fn run_words(&mut self, words: &[Word], sink: &mut Sink<'_>) -> Result<Flow, ShellError> {
-        let surplus = match sink.format() {
-            Format::ZkCli => Surplus::Ignored,
-            Format::Text | Format::Json => Surplus::Refused,
-        };
-        let parsed = Command::read(words, surplus).map_err(|error| ShellError::Usage {
+        let parsed = Command::read(words, sink.format().surplus()).map_err(|error| ShellError::Usage {
             error,
             name: words.first().map(|word| word.text.clone()),
         })?;
@@ -71,6 +67,13 @@ impl Context {
         let result = self.run(command, sink);
         // Finish the output even after an error, so that earlier results are printed.
         let ended = sink.end();
+        if interrupt::is_pending() {
+            if let Err(error) = &result {
+                super::report(error, sink.format());
+            }
+            self.close();
+            return Err(ShellError::Interrupted);
+        }
         let flow = result?;
         ended?;
         Ok(flow)
@@ -196,6 +199,24 @@ impl Nodes<'_> {
                     show_stat,
                 }
             }
+            // Bare bytes would spoil the document.
+            Command::GetToFile {
+                path,
+                file,
+                watch,
+                stat,
+            } if file == "-" && sink.format() == Format::Json => {
+                let form = DataForm::Plain;
+                return self.run(
+                    Command::Get {
+                        path,
+                        form,
+                        watch,
+                        stat,
+                    },
+                    sink,
+                );
+            }
             Command::GetToFile {
                 path,
                 file,
@@ -206,15 +227,12 @@ impl Nodes<'_> {
                     .client
                     .data(&self.chroot.full(&path), watch)
                     .reading(path.as_str())?;
-                // Like an export, a value may be a secret.
-                let opened = File::options()
-                    .write(true)
-                    .create(true)
-                    .truncate(true)
-                    .mode(0o600)
-                    .open(&file);
-                let written = opened.and_then(|mut opened| opened.write_all(&data.unwrap_or_default()));
-                written.map_err(|source| TransferError::Export(file, source))?;
+                let data = data.unwrap_or_default();
+                match file.as_str() {
+                    "-" => sink.raw().write_all(&data)?,
+                    name => value::write(name.as_ref(), &data)
+                        .map_err(|source| TransferError::Export(name.into(), source))?,
+                }
                 let path = path.to_string();
                 Outcome::Stat { path, stat, show_stat }
             }
@@ -224,7 +242,7 @@ impl Nodes<'_> {
                 version,
                 stat,
             } => {
-                let data = read_value(&file).map_err(|source| ShellError::File { path: file, source })?;
+                let data = self.read_value(&file)?;
                 return self.run(
                     Command::Set {
                         path,
@@ -297,7 +315,8 @@ impl Nodes<'_> {
                 let stat = self
                     .client
                     .set_data(&full, Some(&data), version)
-                    .writing(path.as_str())?;
+                    .writing(path.as_str())
+                    .map_err(by_size(&full, &data))?;
                 let path = path.to_string();
                 Outcome::Stat { path, stat, show_stat }
             }
@@ -371,6 +390,22 @@ impl Nodes<'_> {
         Ok(sink.put(&outcome)?)
     }
 
+    /// Reads the file of `set -f`.
+    fn read_value(&self, file: &str) -> Result<Vec<u8>, ShellError> {
+        let (name, read) = match (["-", "/dev/stdin", "/dev/fd/0"].contains(&file), self.has_input) {
+            (true, true) => ("standard input", value::read_input()),
+            (true, false) => (
+                "standard input",
+                Err(io::Error::other("it has the commands; name a file")),
+            ),
+            (false, _) => (file, File::open(file).and_then(value::read)),
+        };
+        read.map_err(|source| ShellError::File {
+            path: name.into(),
+            source,
+        })
+    }
+
     fn quota<'b>(&'b self, path: &'b NodePath) -> Quota<'b> {
         Quota::new(self.client, self.chroot, path)
     }
@@ -398,7 +433,8 @@ impl Nodes<'_> {
         let created = self
             .client
             .create(&full, data.as_deref(), acl.clone(), *mode, *ttl_ms)
-            .creating(path.as_str())?;
+            .creating(path.as_str())
+            .map_err(by_size(&full, data.as_deref().unwrap_or_default()))?;
         Ok(Outcome::Created(self.shown(&created)))
     }
 
@@ -468,6 +504,7 @@ impl Nodes<'_> {
                     Target::Read(path) => Target::Read(self.shown(&path)),
                     Target::Write(path) => Target::Write(self.shown(&path)),
                     Target::Create(path) => Target::Create(self.shown(&path)),
+                    Target::Large(path) => Target::Large(self.shown(&path)),
                 };
                 ShellError::on(error, target)
             }
@@ -521,12 +558,11 @@ impl Nodes<'_> {
     }
 }
 
-/// Reads the file of `set -f`, which may have no end.
-fn read_value(file: &str) -> std::io::Result<Vec<u8>> {
-    let mut data = Vec::new();
-    match File::open(file)?.take(FRAME_BYTES_MAX as u64).read_to_end(&mut data)? {
-        FRAME_BYTES_MAX => Err(std::io::ErrorKind::FileTooLarge.into()),
-        _ => Ok(data),
+/// Returns what marks the error of a write with this value.
+fn by_size(full: &str, data: &[u8]) -> fn(ShellError) -> ShellError {
+    match full.len() + data.len() > value::SMALL_BYTES_MAX {
+        true => ShellError::of_large_request,
+        false => |error| error,
     }
 }
 

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use jiff::tz::TimeZone;
 use serde_json::Value;
 
+use super::command::Surplus;
 use super::error::ShellError;
 use super::outcome::Outcome;
 use super::{json, text};
@@ -20,6 +21,15 @@ pub(crate) enum Format {
     ZkCli,
     /// One JSON document per command.
     Json,
+}
+
+impl Format {
+    pub(crate) const fn surplus(self) -> Surplus {
+        match self {
+            Self::ZkCli => Surplus::Ignored,
+            Self::Text | Self::Json => Surplus::Refused,
+        }
+    }
 }
 
 /// Writes command results.

@@ -12,6 +12,7 @@ use zebu_client::subtree::{self, Action, Change, Existing, Node, Numbers, Plan, 
 
 use super::command::trees::{Route, Transfer};
 use super::error::{On as _, ShellError, TransferError};
+use super::interrupt::{self, Deferral};
 use super::outcome::Outcome;
 use super::sink::Sink;
 use super::{export, import};
@@ -36,12 +37,14 @@ impl Job<'_> {
             Route::Move(from, to) => {
                 let bar = progress("nodes read, written and deleted:", None);
                 let paths = [&*self.chroot.full(from), &*self.target(to)?];
+                let _deferral = Deferral::begin();
                 subtree::relocate(
                     self.client,
                     paths,
                     self.existing(),
                     &|plan| self.review(plan),
                     &|count| bar.inc(count),
+                    &interrupt::is_pending,
                 )?
             }
             Route::Import(path, file) => self.import(path.as_ref(), file.as_deref())?,

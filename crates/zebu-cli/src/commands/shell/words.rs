@@ -65,31 +65,44 @@ pub(crate) fn split(line: impl AsRef<[u8]>) -> Result<Vec<Word>, Unclosed> {
     }
 }
 
-/// Splits pasted text into lines. A line feed between quotes does not end a line.
-pub(crate) fn lines(text: &str) -> Vec<&str> {
-    let mut lines = Vec::new();
-    let mut start = 0;
-    for (at, _) in text.match_indices('\n') {
-        let line = &text[start..at];
-        if cut(line.as_bytes()).open.is_none() {
-            lines.push(line);
-            start = at + 1;
-        }
-    }
-    lines.push(&text[start..]);
-    lines
+/// A quote that does not continue its command in the next line, although the writer may have meant that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Stray {
+    /// It looks like the start of a value, as in `text="a`, `'it's` and `"say "hi"`.
+    Opening(char),
+    /// It has no partner, as in `it's` and `5"`.
+    Lone(char),
 }
 
-/// Follows the quotes of a script line by line. `open` is the quote that the lines before have left open. Returns the
+/// Finds a stray quote in a command.
+pub(crate) fn stray_quote(command: &[u8]) -> Option<Stray> {
+    let Cut { unquoted, glued, .. } = cut(command);
+    let unpaired = ['"', '\''].into_iter().filter(|quote| has_odd(&unquoted, *quote));
+    let opens = |quote: &char| {
+        let mut pairs = unquoted.windows(2);
+        pairs
+            .rfind(|pair| char::from(pair[1]) == *quote)
+            .is_some_and(|pair| b"=:,([{".contains(&pair[0]))
+    };
+    let opening = glued.or_else(|| unpaired.clone().find(opens));
+    opening
+        .map(Stray::Opening)
+        .or_else(|| unpaired.clone().next().map(Stray::Lone))
+}
+
+pub(crate) fn has_odd(text: &[u8], quote: char) -> bool {
+    text.iter().filter(|byte| char::from(**byte) == quote).count() % 2 == 1
+}
+
+/// Follows the quotes of a script line by line. `quote` is the one that the lines before have left open. Returns the
 /// quote that is open after `line`.
 ///
 /// # Errors
 /// If the quote of an earlier line ends within a word. That is the first quote of another value, or an apostrophe.
-pub(crate) fn open_after(open: Option<char>, line: &[u8]) -> Result<Option<char>, Unclosed> {
-    let Some(quote) = open else { return Ok(cut(line).open) };
+pub(crate) fn open_after(quote: char, line: &[u8]) -> Result<Option<char>, Unclosed> {
     let mut rest = characters(line).peekable();
     if !take_quoted(&mut rest, quote.to_string().as_bytes(), &mut Vec::new()) {
-        return Ok(open);
+        return Ok(Some(quote));
     }
     match rest.peek() {
         None => Ok(None),
@@ -140,10 +153,14 @@ struct Cut {
     words: Vec<(usize, Word)>,
     /// The quote character that is still open at the end of the line, if any.
     open: Option<char>,
+    /// All bytes outside of quoted parts.
+    unquoted: Vec<u8>,
+    /// A closing quote that a letter follows, or that the rest of its word repeats.
+    glued: Option<char>,
 }
 
 fn cut(line: &[u8]) -> Cut {
-    let mut words = Vec::new();
+    let (mut words, mut unquoted, mut glued) = (Vec::new(), Vec::new(), None);
     let mut characters = characters(line).peekable();
     while let Some(&(start, first)) = characters.peek() {
         if is_blank(first) {
@@ -151,23 +168,39 @@ fn cut(line: &[u8]) -> Cut {
             continue;
         }
         let mut bytes = Vec::new();
-        let mut quoted = false;
+        let mut last_quote = None;
         while let Some((_, quote)) = characters.next_if(|(_, next)| matches!(*next, b"\"" | b"'")) {
-            quoted = true;
+            last_quote = Some(quote[0]);
             if !take_quoted(&mut characters, quote, &mut bytes) {
-                words.push((start, Word::new(bytes, quoted)));
+                words.push((start, Word::new(bytes, true)));
                 return Cut {
                     words,
+                    unquoted,
+                    glued,
                     open: Some(char::from(quote[0])),
                 };
             }
         }
+        let quoted_bytes = bytes.len();
         while let Some((_, next)) = characters.next_if(|(_, next)| !is_blank(next)) {
             bytes.extend_from_slice(next);
         }
-        words.push((start, Word::new(bytes, quoted)));
+        let rest = &bytes[quoted_bytes..];
+        let starts_with_letter = rest
+            .first()
+            .is_some_and(|first| first.is_ascii_alphanumeric() || !first.is_ascii());
+        glued = glued.or(last_quote
+            .filter(|quote| starts_with_letter || rest.contains(quote))
+            .map(char::from));
+        unquoted.extend_from_slice(rest);
+        words.push((start, Word::new(bytes, last_quote.is_some())));
     }
-    Cut { words, open: None }
+    Cut {
+        words,
+        open: None,
+        unquoted,
+        glued,
+    }
 }
 
 /// Returns the characters of a line and their offsets. Each invalid UTF-8 byte counts as one character.
@@ -268,14 +301,6 @@ mod tests {
         for text in ["/a", "", "two words", "it's", "it's \"big\" \\o/", "'", "\"x", "a\\ b"] {
             assert_eq!(texts(&quote(text)), [text], "{text:?}");
         }
-    }
-
-    #[test]
-    fn pasted_text_is_cut_at_line_feeds_outside_of_quotes() {
-        assert_eq!(lines("ls /"), ["ls /"]);
-        assert_eq!(lines("ls /\nget /a\n"), ["ls /", "get /a", ""]);
-        assert_eq!(lines("set /a 'two\nlines'\nls /"), ["set /a 'two\nlines'", "ls /"]);
-        assert_eq!(lines("set /a 'open\nls /"), ["set /a 'open\nls /"]);
     }
 
     #[test]

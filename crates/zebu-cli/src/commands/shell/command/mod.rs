@@ -1,5 +1,6 @@
 //! Parses words into commands.
 
+mod server;
 pub(super) mod trees;
 mod usage;
 
@@ -13,9 +14,11 @@ use super::spec::{Spec, Verb};
 use super::words::Word;
 use crate::common::path::NodePath;
 use crate::common::{acl, options};
+pub(super) use server::check_last_words;
+use server::{SERVER_FIRST, is_address};
 use trees::{Route, Survey, Transfer, View};
 pub(crate) use usage::UsageError;
-use usage::{SERVER_FIRST, is_address, is_old_version};
+use usage::is_old_version;
 
 /// What scripts write after the path to ask for a watch. Before ZooKeeper 3.5, any word did, even `false`.
 const WATCH_WORDS: [&str; 9] = ["watch", "w", "true", "false", "1", "0", "yes", "y", "on"];
@@ -252,7 +255,7 @@ impl Command {
             return Ok(Some(Parsed { command, remark: None }));
         }
         let mut given = Given::sort(spec, rest)?;
-        let mut remark = given.take_surplus(surplus)?;
+        let mut remark = given.take_surplus(surplus, server::after_last_s(rest).is_some())?;
         if let Some([_, word]) = rest
             .windows(2)
             .find(|pair| pair[0].text == "-s" && !pair[1].quoted && is_address(&pair[1].text))
@@ -314,15 +317,16 @@ impl Given {
     /// Handles extra words after the last argument, such as the trailing watch flag or version used before ZooKeeper
     /// 3.5. A watch flag is treated as `-w`. A version, as in `delete /a 3`, is normally an error. With `--zkcli`, the
     /// version is ignored and the node is changed unconditionally, as in current zkCli.
-    fn take_surplus(&mut self, surplus: Surplus) -> Result<Option<String>, UsageError> {
+    fn take_surplus(&mut self, surplus: Surplus, follows_s: bool) -> Result<Option<String>, UsageError> {
         let command = self.spec.name;
         let words = std::mem::take(&mut self.surplus);
         let Some(first) = words.first().map(|word| word.text.clone()) else {
             return Ok(None);
         };
         let is_watch = words.len() == 1 && WATCH_WORDS.contains(&first.to_ascii_lowercase().as_str());
+        let is_mistake = words.len() > 1 || follows_s || first.starts_with(['-', '/']) || is_address(&first);
         match self.spec.last_option() {
-            Some("w") if is_watch || surplus == Surplus::Ignored => {
+            Some("w") if is_watch || !is_mistake || surplus == Surplus::Ignored => {
                 self.options.push(("w", String::new()));
                 Ok((!is_watch).then(|| format!("{command} takes {first:?} for -w, as zkCli does")))
             }

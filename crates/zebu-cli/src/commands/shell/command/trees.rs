@@ -105,6 +105,12 @@ impl Given {
                 "-delete needs a path, and each condition only once",
             ));
         }
+        // This is what an unset variable leaves, and as a regular expression it matches everything.
+        if self.has("delete") && [self.value("name"), self.value("data")].contains(&Some("")) {
+            return Err(UsageError::Combination(
+                "-delete takes no empty pattern; -data '^$' chooses nodes without data",
+            ));
+        }
         let depth_min = self.number("mindepth", "depth", 0, i32::MAX.into())?;
         Ok(Filter {
             older: age("older")?,
@@ -163,7 +169,7 @@ impl Given {
     }
 }
 
-/// Translates a pattern with `*`, `?`, `[a-z]`, `[!a-z]` and `\`.
+/// Translates a pattern with `*`, `?`, `[a-z]`, `[!a-z]`, `[[:alpha:]]` and `\`.
 fn regex_of(glob: &str) -> String {
     let literal = |c: char| regex_lite::escape(&c.to_string());
     let (mut regex, mut in_class) = ("^".to_owned(), false);
@@ -175,7 +181,13 @@ fn regex_of(glob: &str) -> String {
             ('[', false) => {
                 regex.push(c);
                 regex.extend(chars.next_if(|next| matches!(next, '!' | '^')).map(|_| '^'));
+                regex.extend(chars.next_if_eq(&']').map(literal));
                 in_class = true;
+            }
+            ('[', true) if chars.peek() == Some(&':') => {
+                regex.push(c);
+                regex.extend(chars.by_ref().take_while(|next| *next != ']'));
+                regex.push(']');
             }
             ('-' | ']', true) => {
                 regex.push(c);
@@ -186,4 +198,22 @@ fn regex_of(glob: &str) -> String {
         }
     }
     regex + "$"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn brackets_mean_what_they_mean_to_a_shell() {
+        for (glob, matching, other) in [
+            ("[[:alpha:]]*", "a1", "1a"),
+            ("[![:digit:]_]", "a", "_"),
+            ("[]*]", "]", "a"),
+        ] {
+            let regex = Regex::new(&regex_of(glob)).unwrap();
+            assert!(regex.is_match(matching) && !regex.is_match(other), "{glob}");
+        }
+        assert!(Regex::new(&regex_of("[[:letter:]]")).is_err());
+    }
 }

@@ -3,12 +3,11 @@
 use thiserror::Error;
 use zebu_client::ServersError;
 
+use super::server::{SERVER_FIRST, is_address};
 use crate::commands::shell::spec::{COMMANDS, Spec};
 use crate::commands::shell::words::Unclosed;
 use crate::common::acl::AclError;
 use crate::common::path::PathError;
-
-pub(super) const SERVER_FIRST: &str = "to name a server, put -s before the command: zebu shell -s HOST:PORT COMMAND";
 
 /// Why the words are not a valid command.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -36,6 +35,9 @@ pub(crate) enum UsageError {
     /// There are more arguments than the command accepts.
     #[error("{command}: unexpected argument {word:?}")]
     Surplus { command: &'static str, word: String },
+    /// A command would store what looks like the name of a server.
+    #[error("{command} would store {word:?} as data, and not ask that server; nothing was changed")]
+    ServerAsData { command: String, word: String },
     /// An argument that must be a string is not valid UTF-8.
     #[error("{0:?} is not UTF-8; only the data of a node may be anything else")]
     Encoding(String),
@@ -92,6 +94,9 @@ impl UsageError {
                 Some(near) => format!("did you mean {near}? help lists the commands"),
                 None => "help lists the commands".into(),
             }),
+            Self::ServerAsData { command, word } => Some(format!(
+                "{SERVER_FIRST}; if it is the data, write {command} -s PATH {word}"
+            )),
             Self::Surplus { word, .. } if is_address(word) => Some(SERVER_FIRST.into()),
             Self::Option { option, .. } if option.starts_with('-') || option == "server" => {
                 usage().map(|usage| format!("{usage}; the options of zebu shell come before the command"))
@@ -128,14 +133,6 @@ impl UsageError {
 /// /a 3`.
 pub(super) fn is_old_version(spec: &Spec, word: &str) -> bool {
     spec.last_option() == Some("v") && word.parse::<i32>().is_ok()
-}
-
-/// Returns whether a word looks like `HOST:PORT`.
-pub(super) fn is_address(word: &str) -> bool {
-    let servers = word.split('/').next().unwrap_or_default();
-    servers
-        .rsplit_once(':')
-        .is_some_and(|(_, port)| port.parse::<u16>().is_ok())
 }
 
 /// Returns the command with the most similar name, if it differs by at most two letters.

@@ -239,6 +239,7 @@ fn move_never_loses_a_concurrent_change() {
             Existing::Keep,
             &interfere,
             &|_| {},
+            &|| false,
         )
     };
     for (change, read, expected) in [
