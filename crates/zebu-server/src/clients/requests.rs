@@ -76,7 +76,7 @@ pub(crate) struct Requests {
     /// has to wait for other connections' requests to complete.
     waits_for_others: bool,
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
-    waits_for_room: Option<usize>,
+    waits_for_room: Option<u32>,
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
     /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
     /// every idle connection holds this struct.
@@ -146,7 +146,7 @@ impl Requests {
         self.waits_for_others = false;
         if self
             .waits_for_room
-            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes))
+            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes as usize))
         {
             return (0, Flow::Wait);
         }
@@ -453,7 +453,7 @@ impl<'a> Turn<'a> {
             if !self.conn.outbox.keep_reply(queue, limits, &mark, copied) {
                 // Retry the read once there is enough memory for the reply. Reads have no side effects, so this is
                 // safe.
-                self.state.waits_for_room = Some(copied);
+                self.state.waits_for_room = Some(copied.try_into().unwrap_or(u32::MAX));
                 break;
             }
             used += frame.whole.len();
