@@ -7,7 +7,6 @@ use thiserror::Error;
 
 use super::command::{Command, Surplus};
 use super::error::ShellError;
-use super::spec::Spec;
 use super::words::{self, Stray};
 
 /// It is unclear where a value ends.
@@ -48,12 +47,11 @@ impl<R: BufRead> Script<R> {
         let Some(mut command) = self.take_line()? else {
             return Ok(None);
         };
-        // Scripts for zkCli use unknown commands as comments.
-        let name = words::split_unfinished(&String::from_utf8_lossy(&command))
-            .before
-            .into_iter()
-            .next();
-        if name.is_none_or(|name| Spec::find(&name.text).is_none()) {
+        // Scripts for zkCli use unknown commands such as `#` for comments. A mistyped command still has its value.
+        if !String::from_utf8_lossy(&command)
+            .trim_start()
+            .starts_with(char::is_alphabetic)
+        {
             return Ok(Some(command));
         }
         let line = self.lines_taken;
@@ -135,6 +133,7 @@ mod tests {
             "set /a 'first\nit's",
             "set /a 'it's here",
             "set /a 'it's",
+            "sett /a 'first",
             "set /a \"say \"hi\"",
             "set /a text=\"a",
             "set /a text='a b",
@@ -152,7 +151,7 @@ mod tests {
     fn harmless_quotes_and_comments_end_with_their_line() {
         let lines = [
             "# for 3.5 \" disks",
-            "echo 'a",
+            "// 'a",
             "set /a it's",
             "set /a it's here",
             "set /a 5\"",
