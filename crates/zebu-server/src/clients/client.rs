@@ -13,6 +13,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
 use zebu_node::{Close, ConnId};
+use zebu_proto::Millis;
 use zebu_tls::Records;
 
 use self::dialect::Untranslated;
@@ -73,8 +74,9 @@ struct Incoming {
     /// Input buffer: bytes that have been received but not processed yet. It holds an incomplete frame (a
     /// length-prefixed message), or complete frames whose processing is paused.
     kept: Vec<u8>,
-    /// Number of bytes in the input buffer that are currently counted toward the memory limits.
-    reported_kept: usize,
+    /// Number of bytes in the input buffer that are currently counted toward the memory limits. A frame has less than
+    /// 2 GiB, and a wider field would enlarge the task of every connection.
+    reported_kept: u32,
     /// The memory reservation for the large request that is currently arriving. `None` if the request is small, or if
     /// only a small part of it has arrived.
     room: Option<Box<Room>>,
@@ -88,18 +90,18 @@ struct Incoming {
 /// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
 /// [`crate::connection::limits::FrameRoom`].
 enum Room {
-    /// Reading is paused until enough memory is available for this frame.
-    Awaited(Reserving),
+    /// Reading is paused until enough memory is available for this frame, since this time.
+    Awaited(Reserving, Millis),
     /// Memory is reserved, so the whole frame can be received.
     Reserved(Reserved),
 }
 
 impl Room {
     /// Reserves `bytes`, or joins the queue for them.
-    fn ask(budget: &Arc<FrameRoom>, bytes: usize) -> Box<Self> {
+    fn ask(budget: &Arc<FrameRoom>, bytes: usize, now: impl FnOnce() -> Millis) -> Box<Self> {
         Box::new(match budget.try_reserve(bytes) {
             Some(reserved) => Self::Reserved(reserved),
-            None => Self::Awaited(budget.reserve(bytes)),
+            None => Self::Awaited(budget.reserve(bytes), now()),
         })
     }
 
@@ -107,16 +109,19 @@ impl Room {
     const fn reserved_bytes(&self) -> Option<usize> {
         match self {
             Self::Reserved(reserved) => Some(reserved.bytes),
-            Self::Awaited(_) => None,
+            Self::Awaited(..) => None,
         }
     }
 
-    /// Waits until the memory is reserved. This is cancel-safe: if the future is dropped, the request keeps its place
-    /// in the queue for memory.
-    async fn wait(&mut self) {
-        if let Self::Awaited(reserving) = self {
-            *self = Self::Reserved(reserving.await);
-        }
+    /// Waits until the memory is reserved, and returns since when it was awaited, if it was. This is cancel-safe: if the
+    /// future is dropped, the request keeps its place in the queue for memory.
+    async fn wait(&mut self) -> Option<Millis> {
+        let Self::Awaited(reserving, since) = self else {
+            return None;
+        };
+        let (reserved, since) = (reserving.await, *since);
+        *self = Self::Reserved(reserved);
+        Some(since)
     }
 }
 
@@ -430,14 +435,17 @@ impl Incoming {
     /// Updates the server's count of buffered request bytes, and reserves memory if a large request is arriving. `used`
     /// is the number of bytes that have just been processed.
     fn settle(&mut self, used: usize, flow: Flow) -> Flow {
-        let (limits, buffered) = (&self.shared.clients.limits, self.buffered_bytes());
-        limits.partial(self.reported_kept, buffered);
+        let limits = &self.shared.clients.limits;
+        let buffered = self.buffered_bytes().try_into().unwrap_or(u32::MAX);
+        limits.partial(self.reported_kept as usize, buffered as usize);
         self.reported_kept = buffered;
         if used > 0 {
             self.room = None;
         }
         if let Some(untranslated) = &mut self.untranslated {
-            untranslated.settle(&limits.blocks, self.kept.len(), (used, flow));
+            untranslated.settle(&limits.blocks, self.kept.len(), (used, flow), || {
+                self.shared.clock.mono()
+            });
         }
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
             let bytes = frame_bytes(&self.kept);
@@ -446,7 +454,7 @@ impl Incoming {
             } else {
                 &limits.frames
             };
-            self.room = Some(Room::ask(frames, bytes));
+            self.room = Some(Room::ask(frames, bytes, || self.shared.clock.mono()));
         }
         self.note_state(flow);
         flow
@@ -473,7 +481,7 @@ impl Incoming {
 
     /// Returns whether reading is paused because large frames on other connections use too much memory.
     fn awaits_room(&self) -> bool {
-        self.rooms().any(|room| matches!(room, Room::Awaited(_)))
+        self.rooms().any(|room| matches!(room, Room::Awaited(..)))
     }
 
     /// Returns the reservations for a compressed block and for a frame, as far as they are needed.
@@ -497,9 +505,15 @@ impl Incoming {
         if !self.awaits_room() {
             return;
         }
-        let for_block = self.untranslated.as_mut().and_then(|bytes| bytes.room.as_deref_mut());
-        for room in for_block.into_iter().chain(self.room.as_deref_mut()) {
+        if let Some(room) = self.untranslated.as_mut().and_then(|bytes| bytes.room.as_deref_mut()) {
             room.wait().await;
+        }
+        if let Some(room) = self.room.as_deref_mut()
+            && let Some(since) = room.wait().await
+            // These frames take turns for many seconds, and no ordinary request waits for their room.
+            && self.is_long(frame_bytes(&self.kept))
+        {
+            self.conn.excuse_pause(since, self.shared.clock.mono());
         }
         self.note_state(Flow::Read);
     }
@@ -519,7 +533,7 @@ impl Incoming {
     /// Discards the unsent output of a closed connection, and stops counting the connection toward the memory limits.
     fn end(&mut self) {
         self.conn.outbox.give_up(&self.shared.clients.limits);
-        self.shared.clients.limits.partial(self.reported_kept, 0);
+        self.shared.clients.limits.partial(self.reported_kept as usize, 0);
         self.reported_kept = 0;
         self.room = None;
         self.untranslated = None;

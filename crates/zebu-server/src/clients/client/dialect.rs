@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use zebu_proto::Millis;
 use zebu_proto::client::dialect::{Block, Dialect, DialectError};
 
 use super::{Incoming, MUCH_BYTES, Room, forget_front};
@@ -62,7 +63,13 @@ impl Untranslated {
 
     /// Asks for a reservation if the next block needs one, and gives it up when it is no longer needed. `kept` is the
     /// length of the input buffer.
-    pub(super) fn settle(&mut self, budget: &Arc<FrameRoom>, kept: usize, (used, flow): Handled) {
+    pub(super) fn settle(
+        &mut self,
+        budget: &Arc<FrameRoom>,
+        kept: usize,
+        (used, flow): Handled,
+        now: impl FnOnce() -> Millis,
+    ) {
         if !self.is_compressed {
             return;
         }
@@ -77,7 +84,7 @@ impl Untranslated {
             self.room = None;
         }
         if is_needed && flow == Flow::Read && self.room.is_none() {
-            self.room = Some(Room::ask(budget, ROOM_BYTES));
+            self.room = Some(Room::ask(budget, ROOM_BYTES, now));
         }
     }
 
@@ -170,7 +177,7 @@ mod tests {
 
     /// Asks for room, and returns how many bytes are then unpacked.
     fn unpacked(bytes: &mut Untranslated, limits: &Limits, used: usize) -> usize {
-        bytes.settle(&limits.blocks, 0, (used, Flow::Read));
+        bytes.settle(&limits.blocks, 0, (used, Flow::Read), || Millis(0));
         bytes.unpack(0).unwrap();
         std::mem::take(&mut bytes.plain).len()
     }
