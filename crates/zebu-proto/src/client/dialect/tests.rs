@@ -240,7 +240,7 @@ fn damaged_block_is_refused() {
     Block::pack(&hex(AUTH), &mut block);
     let changed = |at: usize, has_checksum: bool| {
         let mut block = block.clone();
-        block[at] += 1;
+        block[at] ^= 1;
         if has_checksum {
             let sum = cityhash_rs::cityhash_102_128(&block[16..]).rotate_left(64);
             block[..16].copy_from_slice(&sum.to_le_bytes());
