@@ -26,7 +26,7 @@ def keeper_map(house: House, name: str, is_compressed: bool) -> str:
 
     # The value takes several blocks. Its size on the wire shows whether ClickHouse has silently given up compression.
     before = house.events("ZooKeeperBytesSent")
-    house.ask("INSERT INTO map SELECT 1000, repeat('a', 3000000)")
+    house.ask("INSERT INTO map SELECT 1000, repeat('aaa', 1000000)")
     house.expect("SELECT length(value) FROM map WHERE key = 1000", "3000000")
     sent = house.events("ZooKeeperBytesSent") - before
     assert (sent < 100_000) == is_compressed, f"a value of 3000000 equal bytes took {sent} bytes"
