@@ -237,3 +237,17 @@ fn one_tick_removes_a_limited_number_of_containers() {
     }
     assert!(bench.node.deadline(bench.now) > bench.now.mono);
 }
+
+#[test]
+fn only_the_first_request_for_keepers_flags_causes_a_hint() {
+    let mut bench = Bench::new();
+    let conn = bench.client();
+    for (op, is_due) in [
+        (OpCode::Exists, false),
+        (OpCode::GetData, true),
+        (OpCode::GetData, false),
+    ] {
+        bench.run(&conn, &[read(1, op, zebu_proto::client::keeper::FEATURE_FLAGS, false)]);
+        assert_eq!(bench.replica.take_keeper_hint(), is_due);
+    }
+}

@@ -52,6 +52,27 @@ fn lack_of_memory_refuses_only_growth() {
 }
 
 #[test]
+fn keepers_deletes_pass_when_room_is_short() {
+    let keeper = |xid, op, path: &str| {
+        frame(xid, op, |out| {
+            out.string(path);
+            out.int(-1);
+        })
+    };
+    for (shortage, of_check) in [(Shortage::Memory, 0), (Shortage::Disk, REFUSED)] {
+        let (mut bench, conn) = short_of(shortage);
+        bench.replica.enable_keeper("");
+        let requests = [
+            keeper(1, OpCode::CheckNotExists, "/c"),
+            keeper(2, OpCode::RemoveRecursive, "/a"),
+            keeper(3, OpCode::TryRemove, "/b"),
+        ];
+        assert_eq!(replies(&bench.run(&conn, &requests)), [(1, of_check), (2, 0), (3, 0)]);
+        assert_eq!(bench.replica.tree().ephemeral_count(), 0);
+    }
+}
+
+#[test]
 fn delete_on_an_exhausted_disk_ends_the_connection_and_nothing_overtakes_it() {
     let (mut bench, conn) = short_of(Shortage::Exhausted);
     let before = bench.node.last_prepared();
