@@ -288,6 +288,16 @@ impl Draft {
         if self.config.read_only_mode {
             self.config.four_letter_words.allow_isro();
         }
+        if self.config.linearizable_reads && std::mem::take(&mut self.config.read_only_mode) {
+            let key = "readonlymode.enabled";
+            let kind = NoticeKind::Corrected {
+                key,
+                value: true.to_string(),
+                used: false.to_string(),
+                why: "with linearizableReads, a server without a quorum answers no read",
+            };
+            self.notices.push(Notice::new(&settings.place(key), kind));
+        }
         for word in std::mem::take(&mut self.strange_words) {
             let place = settings.place("4lw.commands.whitelist");
             self.notices.push(Notice::new(&place, NoticeKind::NoSuchWord { word }));

@@ -88,6 +88,9 @@ pub struct Config {
     /// How long a member without a leader keeps the connections of its clients, in milliseconds (`holdClientsMs`).
     /// `None` for the default; 0 closes them at once.
     pub hold_clients_ms: Option<u64>,
+    /// Whether each read sees every write that was acknowledged before it began (`linearizableReads`). Overrides
+    /// `read_only_mode`.
+    pub linearizable_reads: bool,
     /// How long a zebu leader may be silent before it is replaced, in milliseconds (`silenceLimitMs`). `None` for the
     /// default, which depends on `syncLimit`; 0 leaves it to `syncLimit`.
     pub silence_limit_ms: Option<u64>,
@@ -174,6 +177,7 @@ impl Config {
             disk_reserve_bytes: None,
             memory_limit_bytes: None,
             hold_clients_ms: None,
+            linearizable_reads: false,
             silence_limit_ms: None,
             set_aside_data: None,
             ensemble: Ensemble::default(),

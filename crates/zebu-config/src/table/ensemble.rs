@@ -337,6 +337,8 @@ pub(super) static KEYS: &[Key] = &[
         },
     )
     .about("how long a server that knows no leader keeps the connections of its clients, beyond the time for which Java would; 0 closes them at once; exists only in zebu"),
+    flag("linearizableReads", Prefixed, |d, on| d.config.linearizable_reads = on)
+        .about("true: each read on this server sees every write that was acknowledged before it began; exists only in zebu"),
     used(
         "setAsideData",
         Prefixed,

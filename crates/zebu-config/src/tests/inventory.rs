@@ -220,6 +220,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "diskReserveInKb" = "None" at disk_reserve_bytes;
     "memoryLimitInKb" = "None" at memory_limit_bytes;
     "holdClientsMs" = "None" at hold_clients_ms;
+    "linearizableReads" = "false" at linearizable_reads;
     "setAsideData" = "None" at set_aside_data;
     "silenceLimitMs" = "None" at silence_limit_ms;
     "log.format" = "Text" at log.format;

@@ -54,6 +54,7 @@ const CHANGES: &[(&str, Change)] = &[
     ("otlp.sampleRate=1", |c| c.spans.sample_rate = 1),
     ("memoryLimitInKb=2048", |c| c.memory_limit_bytes = Some(2 << 20)),
     ("holdClientsMs=0", |c| c.hold_clients_ms = Some(0)),
+    ("linearizableReads=true", |c| c.linearizable_reads = true),
     ("setAsideData=1-35-0A", |c| c.set_aside_data = Some("1-35-a".into())),
     ("silenceLimitMs=1500", |c| c.silence_limit_ms = Some(1500)),
     ("diskReserveInKb=0", |c| c.disk_reserve_bytes = Some(0)),
@@ -407,6 +408,15 @@ fn digest_algorithms_have_javas_names() {
 fn super_users_are_collected_in_file_order() {
     let config = load_lines("superUser.2=b\nsuperUser=a\nsuperUser.1=c").config;
     assert_eq!(config.auth.super_users, ["b", "a", "c"]);
+}
+
+#[test]
+fn linearizable_reads_switch_read_only_mode_off_with_a_notice() {
+    let loaded = load_lines("linearizableReads=true\nreadonlymode.enabled=true");
+    assert!(loaded.config.linearizable_reads && !loaded.config.read_only_mode);
+    let notices: Vec<_> = loaded.notices.iter().map(ToString::to_string).collect();
+    let is_named = |notice: &String| notice.contains("using false instead: with linearizableReads");
+    assert!(notices.iter().any(is_named), "{notices:?}");
 }
 
 #[test]
