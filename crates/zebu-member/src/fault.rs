@@ -98,4 +98,8 @@ pub enum Fault {
     SendsDoubtedTree,
     /// A learner asks for the leader's tree each time that it is outvoted.
     RepairsInVain,
+    /// A learner confirms reads by a sync although its leader may be a Java server.
+    TrustsAnySync,
+    /// Reads join a confirmation that began before they arrived.
+    SharesEarlierConfirmation,
 }

@@ -22,6 +22,7 @@
 extern crate alloc;
 
 mod asked;
+mod confirming;
 mod contact;
 mod early_clients;
 mod fault;

@@ -457,6 +457,7 @@ impl<O: Outside> Member<O> {
         self.watch_room(out)?;
         self.watch_log(out)?;
         self.leave_leader(out.host().mono());
+        self.confirm_reads(out);
         self.propose(out)?;
         self.forward(out);
         self.watch_handover(out)?;
@@ -469,6 +470,13 @@ impl<O: Outside> Member<O> {
         // Send acknowledgements and commits now, so that other servers do not wait while this one applies transactions.
         out.flush_links();
         self.commit(out)?;
+        // This turn may have ended a confirmation, and no event would begin the next one.
+        if self.confirm_reads(out) {
+            self.propose(out)?;
+            self.forward(out);
+            out.flush_links();
+            self.commit(out)?;
+        }
         self.watch_trees(out);
         Ok(())
     }

@@ -5,7 +5,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{HoldReport, Host, ReconfigRefusal, Stopped};
+use zebu_node::{ConfirmBy, HoldReport, Host, ReconfigRefusal, Stopped};
 use zebu_proto::quorum::{
     ConfigTextError, ElectionMessage, IdentityRecord, LeaderMessage, LearnerMessage, QuorumConfig,
 };
@@ -273,6 +273,8 @@ pub enum Event<'a> {
     ProposalReceived(Zxid),
     /// This learner has been told that all transactions up to the given zxid are committed.
     CommitReceived(Zxid),
+    /// This server has begun a confirmation for linearizable reads.
+    ConfirmingReads(ConfirmBy),
     /// This server is removing all transactions after this zxid, at the leader's request. They were never committed.
     Truncating(Zxid),
     /// This server does not join the others, because their history is not its own. That lasts until it serves again.

@@ -91,7 +91,7 @@ pub trait Outputs<C> {
     }
 
     /// Ends the wait that began with [`Outputs::begin_catch_up`]. All writes that the client sent before it reconnected
-    /// have now taken effect.
+    /// have now taken effect. Also ends the wait of [`ClientRequests::confirms_reads`](crate::ClientRequests::confirms_reads).
     fn caught_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -243,6 +243,10 @@ pub enum Bug {
     TreeRepairedInVain,
     /// Two trees that differ from the digests of the history outvote the one that has them.
     DoubtedTreesOutvote,
+    /// Linearizable reads rely on the sync of a Java leader, which asks no quorum.
+    JavaSyncTrusted,
+    /// Linearizable reads join a confirmation that began before they arrived.
+    EarlierConfirmationShared,
 }
 
 impl Bug {
@@ -298,6 +302,8 @@ impl Bug {
             Self::WrongLeaderStays => Some(Fault::LeadsWithWrongTree),
             Self::DoubtedTreesOutvote => Some(Fault::CountsDoubtedTrees),
             Self::TreeRepairedInVain => Some(Fault::RepairsInVain),
+            Self::JavaSyncTrusted => Some(Fault::TrustsAnySync),
+            Self::EarlierConfirmationShared => Some(Fault::SharesEarlierConfirmation),
             _ => None,
         }
     }
@@ -337,7 +343,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 104] = [
+    pub const ALL: [Self; 106] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -442,5 +448,7 @@ impl Bug {
         Self::WrongLeaderStays,
         Self::TreeRepairedInVain,
         Self::DoubtedTreesOutvote,
+        Self::JavaSyncTrusted,
+        Self::EarlierConfirmationShared,
     ];
 }

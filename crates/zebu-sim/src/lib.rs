@@ -35,6 +35,7 @@
 //!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
+//! * I19: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -98,6 +99,8 @@ pub struct Plan {
     pub has_leader_changes: bool,
     /// Whether each client always has writes in flight while there are faults.
     pub has_busy_clients: bool,
+    /// `linearizableReads`, on all servers but those of Java. Java leaders then answer syncs without asking a quorum.
+    pub has_linearizable_reads: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -134,7 +137,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 35] = [
+    pub const ALL: [(&str, Self); 39] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -372,6 +375,35 @@ impl Plan {
                 ..Self::WRITING
             },
         ),
+        ("linearizable", Self::LINEARIZABLE),
+        (
+            "linearizable-held",
+            Self {
+                has_linearizable_reads: true,
+                has_queues: true,
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                ..Self::HELD
+            },
+        ),
+        (
+            "linearizable-changing",
+            Self {
+                strangers: 2,
+                change_ms_max: Some(1500),
+                ..Self::LINEARIZABLE
+            },
+        ),
+        (
+            "linearizable-mixed",
+            Self {
+                is_mixed: true,
+                observers: 2,
+                has_observer_masters: true,
+                ..Self::LINEARIZABLE
+            },
+        ),
         ("damaged", Self::DAMAGED),
         (
             "damaged-of-five",
@@ -423,6 +455,16 @@ impl Plan {
         ..Self::HELD
     };
 
+    const LINEARIZABLE: Self = Self {
+        has_linearizable_reads: true,
+        observers: 1,
+        clients: 8,
+        faulty_ms: 12_000,
+        fault_ms_max: 1500,
+        request_ms_max: 25,
+        ..Self::DEFAULT
+    };
+
     const DAMAGED: Self = Self {
         has_damage: true,
         clients: 3,
@@ -460,6 +502,7 @@ impl Plan {
         has_lasting_faults: false,
         has_leader_changes: false,
         has_busy_clients: false,
+        has_linearizable_reads: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -492,6 +535,8 @@ pub struct Report {
     pub acknowledged: u64,
     /// Number of reads that followed a `sync`.
     pub synced_reads: u64,
+    /// Number of reads that servers with `linearizableReads` have answered.
+    pub linearizable_reads: u64,
     /// Number of synchronizations in which a learner received only its missing transactions.
     pub diffs: u64,
     /// Number of synchronizations for which the leader had to read older transactions from its log on disk. These
@@ -558,6 +603,7 @@ impl Report {
         self.committed += other.committed;
         self.acknowledged += other.acknowledged;
         self.synced_reads += other.synced_reads;
+        self.linearizable_reads += other.linearizable_reads;
         self.diffs += other.diffs;
         self.log_reads += other.log_reads;
         self.truncations += other.truncations;

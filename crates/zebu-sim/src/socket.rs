@@ -6,8 +6,8 @@ use std::ops::DerefMut;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use zebu_node::{Answered, Close, ConnId, Connection, Outputs, Rope, SessionHandle, WatchAccess, WatchTable};
-use zebu_proto::client::ConnectResponse;
+use zebu_node::{Answered, Close, ConnId, Connection, Outputs, ReadGate, Rope, SessionHandle, WatchAccess, WatchTable};
+use zebu_proto::client::{ConnectResponse, RequestFrame};
 use zebu_proto::{Epoch, Id, Millis, SessionId, Xid};
 
 use crate::Bug;
@@ -22,6 +22,16 @@ struct Inner {
     session: RefCell<Option<Arc<SessionHandle>>>,
     /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
+    /// `None` unless the server has `linearizableReads`.
+    gated: Option<RefCell<Gated>>,
+}
+
+/// The input of a connection whose reads need confirmations.
+#[derive(Default)]
+struct Gated {
+    gate: ReadGate,
+    /// The requests that wait for a confirmation, and all later ones.
+    kept: Vec<u8>,
 }
 
 impl Connection for Socket {
@@ -39,13 +49,53 @@ impl Connection for Socket {
 }
 
 impl Socket {
-    pub(crate) fn new(id: ConnId) -> Self {
+    pub(crate) fn new(id: ConnId, has_gate: bool) -> Self {
         Self(Rc::new(Inner {
             id,
             ids: [Id::new("ip", "127.0.0.1")].into(),
             session: RefCell::new(None),
             in_flight: Cell::new(0),
+            gated: has_gate.then(RefCell::default),
         }))
+    }
+
+    pub(crate) fn has_gate(&self) -> bool {
+        self.0.gated.is_some()
+    }
+
+    /// Takes new requests. Returns those that may be handled now, and whether the next one needs a confirmation.
+    pub(crate) fn admit(&self, mut frames: Vec<u8>) -> (Vec<u8>, bool) {
+        let Some(gated) = &self.0.gated else {
+            return (frames, false);
+        };
+        let Gated { gate, kept } = &mut *gated.borrow_mut();
+        let is_waiting = !kept.is_empty() && !self.is_idle();
+        kept.append(&mut frames);
+        if is_waiting {
+            return (Vec::new(), false);
+        }
+        gate.begin_pass(kept);
+        let mut used = 0;
+        for frame in RequestFrame::all(kept) {
+            if gate.stops(&frame, &kept[used..]) {
+                gate.confirmation_asked();
+                break;
+            }
+            used += frame.whole.len();
+        }
+        let admitted = kept.drain(..used).collect();
+        gate.end_pass(kept);
+        (admitted, !kept.is_empty())
+    }
+
+    /// Returns whether requests are kept although their confirmation is complete.
+    fn may_resume(&self) -> bool {
+        self.is_idle()
+            && self
+                .0
+                .gated
+                .as_ref()
+                .is_some_and(|gated| !gated.borrow().kept.is_empty())
     }
 
     /// Returns this connection's session, if it has one.
@@ -80,6 +130,8 @@ pub(crate) enum ToClient {
 #[derive(Default)]
 pub(crate) struct Outbox {
     to_client: VecDeque<(ConnId, Option<Epoch>, ToClient)>,
+    /// The connections whose threads are to be woken.
+    pub(crate) woken: Vec<ConnId>,
     pub(crate) now: Millis,
     /// The epoch in which the server is serving clients.
     pub(crate) epoch: Option<Epoch>,
@@ -162,6 +214,12 @@ impl Outputs<Socket> for Outbox {
         conn.0
             .in_flight
             .set(in_flight - usize::from(!self.overtakes_earlier_writes));
+        if conn.may_resume() {
+            self.woken.push(conn.id());
+            if let Some(session) = conn.handle() {
+                session.touch(self.now);
+            }
+        }
     }
 
     fn established(&mut self, conn: &Socket, session: &Arc<SessionHandle>, response: &ConnectResponse) {

@@ -186,6 +186,19 @@ fn writes_in_flight_outlive_changes_of_leader() {
 }
 
 #[test]
+fn linearizable_reads_are_never_stale() {
+    for name in [
+        "linearizable",
+        "linearizable-held",
+        "linearizable-changing",
+        "linearizable-mixed",
+    ] {
+        let total = campaign(name, 10);
+        assert!(total.linearizable_reads > 200, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_with_queues_and_shortcuts() {
     for (name, seeds) in [("queues", 30), ("queues-changing", 15), ("queues-held", 60)] {
         let total = campaign(name, seeds);
@@ -427,6 +440,8 @@ fn every_injectable_bug_is_covered() {
         Bug::WrongLeaderStays,
         Bug::TreeRepairedInVain,
         Bug::DoubtedTreesOutvote,
+        Bug::JavaSyncTrusted,
+        Bug::EarlierConfirmationShared,
     ];
     assert_eq!(others, in_scenarios);
 }

@@ -8,6 +8,7 @@ use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{Epoch, Millis, SessionId, Zxid};
 use zebu_tree::Tree;
 
+use super::confirming::Confirmations;
 use super::moves::shows_move;
 use super::requests::{Abandoned, PendingKind, Queued, Requester, answers};
 use crate::connection::{Close, ConnId, Connection, Outputs};
@@ -49,6 +50,14 @@ impl<C> Client<C> {
     }
 }
 
+/// What waits for the answer to a sync.
+#[derive(Clone, Copy)]
+pub(super) enum Syncer {
+    Client(ConnId),
+    /// The reads that share a confirmation.
+    Reads,
+}
+
 /// A server's clients and their sessions. This state is discarded when the server's role changes, unless the clients
 /// are held.
 pub(super) struct Clients<C> {
@@ -65,12 +74,12 @@ pub(super) struct Clients<C> {
     pub(super) moves: BTreeMap<ConnId, Zxid>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
-    /// Connections with a pending `sync` request, one entry per request, oldest first. A learner waits for the leader
-    /// to confirm each request, and a leader waits for a quorum.
-    syncs: VecDeque<ConnId>,
+    /// The pending syncs, oldest first. A learner waits for the leader to confirm each, and a leader waits for a quorum.
+    syncs: VecDeque<Syncer>,
     /// Clients that are blocked until the given zxid is applied, sorted by zxid for fast lookup. A client is blocked by
     /// a `sync` request, or by writes that are still in flight from its earlier connections.
     syncs_due: BTreeSet<(Zxid, Key)>,
+    pub(super) confirmations: Confirmations,
 }
 
 impl<C: Connection> Clients<C> {
@@ -86,6 +95,7 @@ impl<C: Connection> Clients<C> {
             ready: Vec::new(),
             syncs: VecDeque::new(),
             syncs_due: BTreeSet::new(),
+            confirmations: Confirmations::default(),
         }
     }
 
@@ -93,6 +103,7 @@ impl<C: Connection> Clients<C> {
     pub(super) fn begin_role(&mut self, tree: &Tree, tick_ms: u64, now: Millis) {
         let before = core::mem::replace(&mut self.sessions, SessionTracker::new(tick_ms));
         self.syncs.clear();
+        self.confirmations.begin_role();
         for (session, timeout_ms) in tree.sessions() {
             let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
             // A held connection shares its handle. It cannot continue if it has dropped requests because the session was
@@ -158,6 +169,7 @@ impl<C: Connection> Clients<C> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();
         self.moves.remove(&conn);
+        self.confirmations.remove(key);
         self.free.push(key);
         self.ready.retain(|ready| *ready != key);
         for queued in client.iter().flat_map(|client| &client.queue) {
@@ -303,16 +315,21 @@ impl<C: Connection> Clients<C> {
         Some((&client.conn, queued))
     }
 
-    /// Records a sync from this connection.
-    pub(super) fn sync(&mut self, conn: ConnId) {
-        self.syncs.push_back(conn);
+    /// Records a new sync.
+    pub(super) fn sync(&mut self, syncer: Syncer) {
+        self.syncs.push_back(syncer);
     }
 
     /// Marks the oldest pending `sync` request as confirmed. The client gets its reply once all transactions up to
     /// `wanted` are applied. Returns `false` if no `sync` is pending.
     pub(super) fn synced(&mut self, wanted: Zxid) -> bool {
-        let Some(conn) = self.syncs.pop_front() else {
-            return false;
+        let conn = match self.syncs.pop_front() {
+            Some(Syncer::Client(conn)) => conn,
+            Some(Syncer::Reads) => {
+                self.confirmed(wanted);
+                return true;
+            }
+            None => return false,
         };
         let Some(key) = self.key(conn) else { return true };
         // A sync is not answered before the session's move is committed.

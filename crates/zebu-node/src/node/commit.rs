@@ -131,6 +131,10 @@ impl<C: Connection> Node<C> {
                 common.answer_reads(key, replica, watches, outputs);
             }
         }
+        // In another role, nothing says that a quorum has acknowledged the transaction to the leader that made it.
+        if common.clients.confirmations.is_answered_by(&record.header) && matches!(self.duty, Duty::Learning(_)) {
+            common.clients.confirmed(zxid);
+        }
         let requester = match &mut self.duty {
             Duty::Learning(learning) => learning.requester_of(&mut common.clients, record),
             Duty::Looking => common.clients.requester_of(record, common.hold.epoch),
@@ -308,6 +312,7 @@ impl<C: Connection> Common<C> {
             | PendingKind::CutOff
             | PendingKind::CloseLocal
             | PendingKind::EarlierWrites { .. }
+            | PendingKind::Unconfirmed
             | PendingKind::Dropped => {
                 unreachable!("reads leave the queue before the next write")
             }
@@ -375,6 +380,7 @@ impl<C: Connection> Common<C> {
                 | PendingKind::Write(_)
                 | PendingKind::Forwarded(_)
                 | PendingKind::Claim
+                | PendingKind::Unconfirmed
                 | PendingKind::Connect { .. } => {}
             }
             outputs.answered(

@@ -7,7 +7,7 @@ use zebu_proto::quorum::Resumption;
 use zebu_proto::session::password;
 use zebu_proto::{Millis, OpCode, SessionId, Xid};
 
-use super::clients::Key;
+use super::clients::{Key, Syncer};
 use super::learn::Learning;
 use super::requests::{PendingKind, Queued, Requester};
 use super::{Common, Duty, Node, Now, PendingConnect};
@@ -154,7 +154,7 @@ impl<C: Connection> Common<C> {
             // which the leader replies to only after it has handled them.
             Some(learning) => {
                 learning.sync(session);
-                self.clients.sync(conn.id());
+                self.clients.sync(Syncer::Client(conn.id()));
                 None
             }
             None => {

@@ -39,6 +39,7 @@ use crate::session::SessionTracker;
 mod clients;
 mod closing;
 mod commit;
+pub(crate) mod confirming;
 mod connect;
 mod deciding;
 mod digests;

@@ -52,7 +52,7 @@ impl<C: Connection> Node<C> {
                 body: &[],
             };
             queued.kind = match core::mem::replace(&mut queued.kind, PendingKind::Dropped) {
-                _ if is_cut_off => PendingKind::Dropped,
+                kind if is_cut_off && kind.is_request() => PendingKind::Dropped,
                 PendingKind::Forwarded(write) if !self.common.has(HoldFault::KeepsUncertain) => {
                     self.common.hold.report.repeated_writes += 1;
                     let Forwarded { ids, body } = &write;

@@ -10,7 +10,7 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::DecodedWrite;
 
-use super::clients::Key;
+use super::clients::{Key, Syncer};
 use super::prepare::Asked;
 use super::refusal::Refusal;
 use super::reply::Create2Elements;
@@ -36,6 +36,9 @@ pub struct ClientRequests {
     pub received: Millis,
     /// The same moment in nanoseconds. Only statistics use it.
     pub received_ns: u64,
+    /// Whether reads follow these requests, and wait at the connection's [`ReadGate`](crate::ReadGate). The connection passes
+    /// nothing more until [`Outputs::caught_up`](crate::Outputs::caught_up) is called for them. Only in an ensemble.
+    pub confirms_reads: bool,
 }
 
 impl ClientRequests {
@@ -49,6 +52,7 @@ impl ClientRequests {
             writes: Vec::new(),
             received,
             received_ns: received.0.saturating_mul(1_000_000),
+            confirms_reads: false,
         }
     }
 
@@ -168,6 +172,9 @@ pub(super) enum PendingKind {
     /// The barrier is lifted once transaction `due` is applied. On a learner, `due` is `None` until a sync with the
     /// leader has completed.
     EarlierWrites { due: Option<Zxid> },
+    /// A barrier for linearizable reads, always the last entry of its queue. A confirmation turns it into `EarlierWrites`,
+    /// for the writes of all clients.
+    Unconfirmed,
     /// A connect request for a new session. It is answered once the createSession transaction is applied.
     Connect {
         session: SessionId,
@@ -182,13 +189,16 @@ impl PendingKind {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
-            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } => false,
+            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } | Self::Unconfirmed => false,
         }
     }
 
-    /// Returns whether the entry stands for a request of the client, and not for a part of its handshake.
+    /// Returns whether the entry stands for a request of the client, and not for a part of its handshake or a barrier.
     pub(super) const fn is_request(&self) -> bool {
-        !matches!(self, Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Claim)
+        !matches!(
+            self,
+            Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Unconfirmed | Self::Claim
+        )
     }
 
     /// Returns whether the request produces a transaction and must wait for it.
@@ -287,6 +297,9 @@ impl<C: Connection> Node<C> {
             };
             self.common.clients.enqueue(key, queued);
         }
+        if requests.confirms_reads {
+            self.common.clients.await_confirmation(key, now.mono);
+        }
         self.common.clients.note_ready(key, self.common.history.applied);
         Abandoned::default()
     }
@@ -352,7 +365,7 @@ impl<C: Connection> Node<C> {
         {
             self.common.clients.moves.insert(requester.conn, moved_at);
         }
-        self.common.clients.sync(requester.conn);
+        self.common.clients.sync(Syncer::Client(requester.conn));
         if let Some(learning) = self.duty.learning() {
             learning.forward(request, request.body);
         } else if let Some(leading) = self.duty.leading() {

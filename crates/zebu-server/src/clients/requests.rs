@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
-use zebu_node::{After, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
+use zebu_node::{After, ClientRequests, Close, Connection, ReadGate, Reader, Replica, SessionHandle, WatchesResumed};
 use zebu_proto::client::{LostWatchesPosition, RequestBatch, RequestFrame};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
@@ -20,6 +20,7 @@ use crate::state::shared::{ServerRole, Shared};
 use crate::telemetry::oversized::excess_of_reply;
 
 mod authentication;
+mod linearizable;
 mod oversized;
 mod tally;
 mod throttled;
@@ -90,6 +91,10 @@ pub(crate) struct Requests {
     login: Option<Box<authentication::Login>>,
     /// The request above `jute.maxbuffer` to which the next bytes belong, or whose error must be sent next.
     skipped: Option<Box<oversized::Skipped>>,
+    /// Stops reads that need a confirmation. Without `linearizableReads`, it stops none.
+    gate: ReadGate,
+    /// When the connection asked for the confirmation that it waits for, in nanoseconds.
+    confirming_since_ns: Option<u64>,
 }
 
 /// Handles the requests from a single socket read.
@@ -171,6 +176,10 @@ impl Requests {
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
         }
+        // A single server has applied every write that it has acknowledged.
+        if shared.config.linearizable_reads && shared.config.is_distributed() && !turn.begin_pass(bytes) {
+            return (0, Flow::Wait);
+        }
         // Reject a request that was throttled for too long, even if the server could execute it now.
         let mut is_late = waited_ms.is_some_and(|waited_ms| turn.is_late(waited_ms));
         let mut used = 0;
@@ -201,6 +210,7 @@ impl Requests {
         };
         turn.submit();
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
+        self.gate.end_pass(&bytes[used..]);
         self.throttled_since = is_throttled.then(|| throttled_since.unwrap_or(now));
         if throttled_since.is_some() && !is_throttled {
             shared.stats.requests.throttled_ms.add(waited_ms.unwrap_or(0), 1);
@@ -290,6 +300,9 @@ impl<'a> Turn<'a> {
                 return (bytes.len(), Flow::Read);
             }
         }
+        if self.state.gate.stops(&frame, bytes) {
+            return self.await_confirmation();
+        }
         let is_node_idle = self.submitted.is_empty() && self.conn.in_flight.load(Ordering::Acquire) == 0;
         if is_node_idle {
             self.state.node_lists_bytes = 0;
@@ -345,11 +358,12 @@ impl<'a> Turn<'a> {
         zebu_node::needs_node(op, self.shared.config.is_distributed())
     }
 
-    /// Returns the complete request at the start of `bytes`, if there is one.
+    /// Returns the complete request at the start of `bytes`, if there is one and it needs no confirmation first.
     fn next<'b>(&self, bytes: &'b [u8]) -> Option<RequestFrame<'b>> {
         RequestFrame::first(bytes, self.shared.clients.frame_bytes_max)
             .ok()
             .flatten()
+            .filter(|frame| !self.state.gate.stops(frame, bytes))
     }
 
     /// Takes the locks for replies from this thread, or returns what the connection must do if it may not be answered now.
@@ -598,7 +612,15 @@ impl<'a> Turn<'a> {
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
         self.shared.clients.limits.submit(count, frames.bytes());
-        let mut requests = ClientRequests {
+        let mut requests = self.requests_of(frames);
+        if matches!(self.shared.role(), ServerRole::Standalone | ServerRole::Leader) {
+            requests.decode_writes();
+        }
+        self.shared.submit(self.conn, NodeEvent::Requests(requests));
+    }
+
+    fn requests_of(&self, frames: RequestBatch) -> ClientRequests {
+        ClientRequests {
             conn: self.conn.id(),
             session: self.session,
             ids: self.ids.clone(),
@@ -606,11 +628,8 @@ impl<'a> Turn<'a> {
             writes: Vec::new(),
             received: self.now,
             received_ns: self.now_ns,
-        };
-        if matches!(self.shared.role(), ServerRole::Standalone | ServerRole::Leader) {
-            requests.decode_writes();
+            confirms_reads: false,
         }
-        self.shared.submit(self.conn, NodeEvent::Requests(requests));
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use zebu_member::{Event, MemberRole};
-use zebu_node::HoldReport;
+use zebu_node::{ConfirmBy, HoldReport};
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
 
@@ -75,6 +75,12 @@ impl Journal {
             Event::Committed(_) => stats.commits.add(1),
             Event::ProposalReceived(_) => stats.proposals_received.add(1),
             Event::CommitReceived(_) => stats.commits_received.add(1),
+            Event::ConfirmingReads(by) => {
+                stats.read_confirmations.add(1);
+                stats
+                    .read_confirmation_txns
+                    .add(u64::from(*by == ConfirmBy::Transaction));
+            }
             Event::Truncating(to) => {
                 tracing::warn!(target: LOG_TARGET, %to, "truncating uncommitted transactions at the leader's request");
             }

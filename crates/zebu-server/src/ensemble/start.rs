@@ -197,7 +197,7 @@ fn member_config(config: &Config, memory: MemoryShares) -> MemberConfig {
         tick_ms,
         observer_writes_log: ensemble.sync_enabled,
         leader_serves: ensemble.leader_serves,
-        read_only_mode: config.read_only_mode,
+        read_only_mode: config.read_only_mode && !config.linearizable_reads,
         hold_clients_ms: config.hold_clients_ms.unwrap_or(HOLD_CLIENTS_MS),
         observer_master_port: ensemble.observer_master_port,
         master_timeout_ms: tick_ms * master_timeout_ticks.map_or(1, |ticks| u64::from(ticks.get())),

@@ -143,6 +143,10 @@ impl Outputs<ConnHandle> for Replies {
 
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
+        // The client's pings may have waited behind its reads.
+        if let Some(session) = conn.session_handle() {
+            session.touch(self.now);
+        }
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
         // Schedule the connection for the next flush, which wakes its task. The task may be waiting until no requests
         // are in flight.

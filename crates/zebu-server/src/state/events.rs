@@ -66,7 +66,9 @@ impl NodeEvent {
     /// always take priority over client events.
     fn client_work(&self) -> Option<usize> {
         match self {
-            Self::Requests(ClientRequests { frames, .. }) => Some(frames.len().max(frames.bytes() / BYTES_PER_REQUEST)),
+            Self::Requests(ClientRequests { frames, .. }) => {
+                Some(frames.len().max(frames.bytes() / BYTES_PER_REQUEST).max(1))
+            }
             Self::Connect { .. } | Self::Disconnected(_) => Some(1),
             Self::Logged(_) | Self::Peer(_) | Self::Inspect(_) | Self::Restore(_) | Self::Stop => None,
         }
@@ -275,6 +277,7 @@ mod tests {
             writes: Vec::new(),
             received: Millis(0),
             received_ns: 0,
+            confirms_reads: false,
         })
     }
 

@@ -85,6 +85,10 @@ struct Asked {
     at: u64,
     /// The last write that had been acknowledged to any client when this request was sent.
     floor: Zxid,
+    /// For a request to a server with `linearizableReads`: the latest state that any client had seen by then.
+    linearizable_floor: Option<Zxid>,
+    /// Whether a sync on this connection promises fresh reads. In plans with linearizable reads, that of Java does not.
+    trusts_sync: bool,
 }
 
 /// Returns whether a client numbers its requests (xids) from the beginning on each new connection, as some client
@@ -311,9 +315,11 @@ impl World {
     /// Sends several requests from one client in a single batch.
     pub(super) fn ask(&mut self, number: usize, requests: Vec<Request>) {
         let floor = self.checker.last_acknowledged();
+        let seen = self.clients.iter().map(|client| client.seen).fold(floor, Zxid::max);
         let now = self.now;
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
+        let has_gate = self.lines.get(&conn).is_some_and(|line| line.socket.has_gate());
         let mut frames = Vec::new();
         for Request { op, body, what } in requests {
             let xid = if op == OpCode::Ping {
@@ -333,6 +339,8 @@ impl World {
                 what,
                 at: now,
                 floor,
+                linearizable_floor: has_gate.then_some(seen),
+                trusts_sync: has_gate || !self.plan.has_linearizable_reads,
             });
         }
         client.sent_at = now;
@@ -614,6 +622,15 @@ impl World {
         let broken = |error: zebu_proto::jute::DecodeError| format!("a reply cannot be read: {error}");
         let ReplyHeader { zxid, err, .. } = header;
         let session = self.clients[number].session;
+        if let (What::Read { .. } | What::Watch(_) | What::Other, Some(floor)) = (&asked.what, asked.linearizable_floor)
+        {
+            if zxid < floor {
+                return Err(format!(
+                    "a read sees the state of {zxid}, and a client had seen {floor} before it began (I19)"
+                ));
+            }
+            self.report.linearizable_reads += 1;
+        }
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.room.was_short && err == ErrorCode::NotReadOnly.code() => {
@@ -667,7 +684,7 @@ impl World {
                     self.clients[number].watches.entry(path.clone()).or_insert(zxid);
                 }
                 self.checker.read_answered(&path, zxid, found.as_ref())?;
-                if is_synced && zxid < asked.floor {
+                if is_synced && asked.trusts_sync && zxid < asked.floor {
                     return Err(format!(
                         "a read behind a sync sees the state of {zxid}, and {} was acknowledged before it",
                         asked.floor

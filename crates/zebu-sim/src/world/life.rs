@@ -113,6 +113,10 @@ impl World {
             Ok(mut process) => {
                 let member = process.driver.member_mut();
                 member.peer_mut().put_in(self.faults(index));
+                if self.plan.has_linearizable_reads && self.servers[index].private.is_java {
+                    // Like a real Java leader. Other plans check that every sync is fresh.
+                    member.put_in(zebu_member::Fault::AnswersSyncUnconfirmed);
+                }
                 if let Some(times) = self.contact_times(index) {
                     member.keep_contact(times);
                 }

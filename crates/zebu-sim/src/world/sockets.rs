@@ -49,7 +49,10 @@ impl World {
         let line = Line {
             client,
             server: self.side(index),
-            socket: Socket::new(conn),
+            socket: Socket::new(
+                conn,
+                self.plan.has_linearizable_reads && !self.servers[index].private.is_java,
+            ),
             moved_by: None,
             last: [self.now; 2],
             is_open: true,
@@ -82,6 +85,14 @@ impl World {
 
     /// Sends a server's output to its clients after a delay of `ms` milliseconds.
     pub(super) fn send_to_clients(&mut self, side: Side, ms: u64) {
+        let outbox = self.process_of(side).map(|process| &mut process.machine.outbox);
+        for conn in outbox
+            .map(|outbox| std::mem::take(&mut outbox.woken))
+            .unwrap_or_default()
+        {
+            let delay = ms + self.random.below(3);
+            self.at(delay, Event::ClientSends(conn, ToServer::Frames(Vec::new())));
+        }
         while let Some((conn, epoch, to_client)) =
             self.process_of(side).and_then(|process| process.machine.outbox.pop())
         {
@@ -145,21 +156,22 @@ impl World {
             }
             _ if !is_open => Ok(()),
             ToServer::Connect(request) => self.submit(side, |_| Some(ClientEvent::Connect(socket, request))),
-            ToServer::Frames(frames) => self.submit(side, |machine| receive(machine, &socket, &frames, now)),
+            ToServer::Frames(frames) => self.submit(side, |machine| receive(machine, &socket, frames, now)),
         }
     }
 }
 
 /// Handles a client's requests. A read is answered immediately if no earlier request is in progress. All other requests
 /// are returned, for the server's protocol code.
-fn receive(machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) -> Option<ClientEvent> {
+fn receive(machine: &mut Machine, socket: &Socket, frames: Vec<u8>, now: Now) -> Option<ClientEvent> {
     let session = socket.handle()?;
     if !session.touch(now.mono) {
         // The session is being closed. Drop its requests; the client will notice when the connection closes.
         return None;
     }
     let ids = socket.ids();
-    let mut rest = frames;
+    let (frames, confirms_reads) = socket.admit(frames);
+    let mut rest = frames.as_slice();
     while let Some(frame) = RequestFrame::all(rest).next() {
         if !socket.is_idle() || needs_node(frame.op, !machine.is_standalone) {
             break;
@@ -188,7 +200,11 @@ fn receive(machine: &mut Machine, socket: &Socket, frames: &[u8], now: Now) -> O
         }
         rest = &rest[frame.whole.len()..];
     }
-    let requests = ClientRequests::new(socket, rest, now.mono);
-    socket.hands_over(requests.frames.len());
-    (!requests.frames.is_empty()).then_some(ClientEvent::Requests(requests))
+    let requests = ClientRequests {
+        confirms_reads,
+        ..ClientRequests::new(socket, rest, now.mono)
+    };
+    let count = requests.frames.len() + usize::from(confirms_reads);
+    socket.hands_over(count);
+    (count > 0).then_some(ClientEvent::Requests(requests))
 }

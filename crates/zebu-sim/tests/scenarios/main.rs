@@ -30,6 +30,7 @@ mod ensembles;
 mod history;
 mod holding;
 mod identity;
+mod linearizable;
 mod membership;
 mod oracle;
 mod order;

@@ -240,6 +240,7 @@ mod tests {
             writes: Vec::new(),
             received: Millis(received),
             received_ns: 0,
+            confirms_reads: false,
         });
     }
 

@@ -229,6 +229,9 @@ pub(crate) struct EnsembleCounts {
     pub(crate) commits_received: Counter,
     /// Number of times a learner asked this server whether a client's session was still valid.
     pub(crate) revalidations: Counter,
+    /// Confirmations for linearizable reads, and those among them that are transactions.
+    pub(crate) read_confirmations: Counter,
+    pub(crate) read_confirmation_txns: Counter,
     /// Time from preparing a transaction until a learner acknowledges it, in milliseconds, keyed by server id.
     pub(crate) acks: Mutex<BTreeMap<i64, Distribution>>,
     pub(crate) learner_queues: LearnerQueues,
@@ -333,6 +336,8 @@ impl ServerStats {
             &ensemble.proposals_received,
             &ensemble.commits_received,
             &ensemble.revalidations,
+            &ensemble.read_confirmations,
+            &ensemble.read_confirmation_txns,
             &admin.snapshots_failed,
             &admin.snapshots_limited,
             &admin.restores_failed,

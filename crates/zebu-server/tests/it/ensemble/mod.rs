@@ -5,6 +5,7 @@ mod full_disk;
 mod holding;
 mod hostile;
 mod identity;
+mod linearizable;
 mod local;
 mod measurements;
 pub(crate) mod members;

@@ -253,6 +253,7 @@ impl Outside for Machine {
             | Event::LeasesLapsed { .. }
             | Event::Connecting { .. }
             | Event::CommitReceived(_)
+            | Event::ConfirmingReads(_)
             | Event::ReconfigRefused(_) => return,
         };
         self.step(step);

@@ -165,6 +165,18 @@ pub(super) static ZEBU: &[Metric] = &[
         |view| Some(Number::from(u64::from(view.shared.memory.refuses()))),
     ),
     counter(
+        "zebu_read_confirmations_total",
+        Count,
+        "Confirmations that this server has begun for `linearizableReads`. Reads that wait together share one",
+        |view| view.stats.ensemble.read_confirmations.get(),
+    ),
+    counter(
+        "zebu_read_confirmation_txns_total",
+        Count,
+        "Those of `zebu_read_confirmations_total` that are transactions, because of a Java server or an earlier build",
+        |view| view.stats.ensemble.read_confirmation_txns.get(),
+    ),
+    counter(
         "zebu_oversized_requests_total",
         Count,
         "Requests that were refused for their size (`jute.maxbuffer`)",
