@@ -23,10 +23,12 @@
 //! | freshness | a read after a `sync` shows every write that was answered before the `sync` was sent | `sync` |
 //!
 //! Stale reads are not violations but are counted separately, because Java 3.8.0 is known to allow them.
+//! [`stale_reads`] is a check of its own, for servers that promise fresh reads without a `sync`.
 
 mod acls;
 mod folders;
 mod keys;
+mod linearizable;
 mod locks;
 mod order;
 mod skipped;
@@ -38,6 +40,7 @@ mod watches;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use self::linearizable::stale_reads;
 use crate::client::Stat;
 use crate::history::{Answer, Outcome, Record, Request};
 

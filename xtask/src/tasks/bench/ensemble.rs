@@ -108,7 +108,11 @@ pub(super) fn start_with(bench: &Bench, seat: Seat, setup: &Setup) -> Result<(En
     let places = Place::loopback_free(SERVERS)?;
     let programs = vec![bench.product(seat); places.len()];
     let folder = bench.fresh_folder(seat)?;
-    let mut ensemble = Ensemble::prepare(bench.workspace(seat), &folder, setup, &programs, &places)?;
+    let mut setup = setup.clone();
+    if bench.linearizable_reads && seat == Seat::Contender {
+        setup.lines.push("linearizableReads=true".to_owned());
+    }
+    let mut ensemble = Ensemble::prepare(bench.workspace(seat), &folder, &setup, &programs, &places)?;
     ensemble.start()?;
     let leader = ensemble.wait_until_all_serve(SERVES_WITHIN)?;
     Ok((ensemble, leader))

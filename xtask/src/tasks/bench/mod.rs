@@ -108,6 +108,9 @@ pub struct Options {
     /// Compare with this build of zebu instead of the Java server
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["java", "contender"])]
     baseline: Option<PathBuf>,
+    /// Set linearizableReads=true in the ensembles of the contender; with --baseline and the same build, this gives its cost
+    #[arg(long)]
+    linearizable_reads: bool,
     /// Measure only these parts
     #[arg(
         long,
@@ -253,6 +256,7 @@ pub struct Bench {
     java_heap_mib: u32,
     folder: PathBuf,
     only: Vec<String>,
+    linearizable_reads: bool,
 }
 
 impl Bench {
@@ -418,6 +422,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         java_heap_mib: options.java_heap_mib,
         folder: workspace.target().join("bench"),
         only: options.only.clone(),
+        linearizable_reads: options.linearizable_reads,
     })
 }
 

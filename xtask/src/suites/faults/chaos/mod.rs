@@ -54,6 +54,10 @@ pub struct Options {
     /// Fault to exclude (can be repeated)
     #[arg(long, value_name = "FAULT")]
     without: Vec<Fault>,
+    /// Set linearizableReads=true on the zebu servers, and fail at any stale read on them; otherwise stale reads are only
+    /// counted
+    #[arg(long)]
+    linearizable_reads: bool,
     /// Insert a violation into the recorded history before the check; the run passes if the check finds it
     #[arg(long)]
     plant: Option<Plant>,
@@ -82,7 +86,7 @@ impl Suite for Options {
 
     fn run(&self, context: &Context) -> Result<Tally> {
         if let Some(folder) = &self.judge {
-            return run::judge_folder(folder, self.plant).map(Tally::of);
+            return run::judge_folder(folder, self).map(Tally::of);
         }
         let programs = programs::servers(&self.program, usize::from(self.servers))?;
         let seed = self.seed.unwrap_or_else(new_seed);

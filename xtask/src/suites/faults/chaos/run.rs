@@ -12,6 +12,7 @@ use anyhow::{Context as _, Result};
 use super::faults::Faults;
 use super::{Options, folder};
 use crate::harness::dump::copy_folder;
+use crate::harness::programs;
 use zebu_testkit::check::{self, Property, Report, Violation};
 use zebu_testkit::ensemble::disk::Disk;
 use zebu_testkit::ensemble::network::Network;
@@ -54,6 +55,11 @@ pub(super) fn run(workspace: &Workspace, options: &Options, programs: &[Product]
     if options.seconds > SECONDS_WITHOUT_PURGES {
         setup.lines.push("autopurge.purgeInterval=1".to_owned());
         disk_mib += u32::try_from(options.seconds / 10)?;
+    }
+    if options.linearizable_reads {
+        for index in (0..programs.len()).filter(|index| programs[*index] == Product::Zebu) {
+            setup.lines_of.insert(index, vec!["linearizableReads=true".to_owned()]);
+        }
     }
     let disks = (1..=programs.len())
         .map(|sid| Disk::mount(&folder.join(sid.to_string()).join("data"), disk_mib))
@@ -200,23 +206,40 @@ fn under_load(faults: &mut Faults, options: &Options, random: &mut Random, folde
 }
 
 /// Checks the clients' histories from an earlier run for violations of ZooKeeper's guarantees. Returns `true` if there
-/// are none. If `plant` is set, inserts a violation first, and returns whether the check finds it.
-pub(super) fn judge_folder(folder: &Path, plant: Option<Plant>) -> Result<bool> {
+/// are none. With `--plant`, inserts a violation first, and returns whether the check finds it.
+pub(super) fn judge_folder(folder: &Path, options: &Options) -> Result<bool> {
     let mut records = history::read(folder)?;
-    let expected = plant
+    let expected = options
+        .plant
         .map(|plant| plant.put(&mut records).map(|what| (plant, what)))
         .transpose()?;
     let report = check::check(&records);
     print(&report);
-    show(&report.violations.iter().map(ToString::to_string).collect::<Vec<_>>());
+    let mut wrong: Vec<String> = report.violations.iter().map(ToString::to_string).collect();
+    wrong.extend(stale_reads(&records, options)?);
+    show(&wrong);
     match expected {
         Some((plant, what)) => {
             let found = plant.is_found(&report);
             println!("planted: {what}; {}", if found { "found" } else { "NOT found" });
             Ok(found)
         }
-        None => Ok(report.violations.is_empty()),
+        None => Ok(wrong.is_empty()),
     }
+}
+
+/// Prints how many reads on the zebu servers were stale. Returns those reads if the servers have promised otherwise.
+fn stale_reads(records: &[Record], options: &Options) -> Result<Vec<String>> {
+    let programs = programs::servers(&options.program, usize::from(options.servers))?;
+    let is_zebu = |sid: u8| {
+        !(1..)
+            .zip(&programs)
+            .any(|(other, program)| other == sid && *program != Product::Zebu)
+    };
+    let (count, stale) = check::stale_reads(records, is_zebu);
+    println!("{} of {count} reads on zebu servers were stale", stale.len());
+    let violations = stale.iter().filter(|_| options.linearizable_reads);
+    Ok(violations.map(|text| format!("Linearizable: {text}")).collect())
 }
 
 fn print(report: &Report) {
@@ -242,6 +265,7 @@ fn conclude(findings: &Findings, options: &Options, folder: &Path) -> Result<boo
     print(report);
     let mut wrong: Vec<String> = findings.violations.iter().map(ToString::to_string).collect();
     wrong.extend(report.violations.iter().map(ToString::to_string));
+    wrong.extend(stale_reads(&findings.records, options)?);
     for (index, tree) in findings.trees.iter().enumerate().skip(1) {
         let differences = tree::differences(&findings.trees[0], tree);
         if !differences.is_empty() {
