@@ -298,6 +298,11 @@ impl Draft {
             };
             self.notices.push(Notice::new(&settings.place(key), kind));
         }
+        if self.config.keeper_enabled {
+            // The server then answers Keeper's words whatever the list says.
+            self.strange_words
+                .retain(|word| !["apiv", "ftfl", "lgif"].contains(&word.as_str()));
+        }
         for word in std::mem::take(&mut self.strange_words) {
             let place = settings.place("4lw.commands.whitelist");
             self.notices.push(Notice::new(&place, NoticeKind::NoSuchWord { word }));
