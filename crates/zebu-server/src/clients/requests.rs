@@ -78,10 +78,11 @@ pub(crate) struct Requests {
     /// has to wait for other connections' requests to complete.
     waits_for_others: bool,
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
-    waits_for_room: Option<usize>,
+    waits_for_room: Option<u32>,
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
-    /// register its watches again. The server handles a long list of watches in several steps.
-    next_watch: LostWatchesPosition,
+    /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
+    /// every idle connection holds this struct.
+    next_watch: Option<Box<LostWatchesPosition>>,
     /// The long lists for the next request, if it is one of ClickHouse Keeper's and has begun to read them.
     own_lists: Option<Box<OwnLists>>,
     /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
@@ -140,6 +141,10 @@ impl Requests {
         self.waits_for_room.is_some()
     }
 
+    fn watch_position(&self) -> LostWatchesPosition {
+        self.next_watch.as_deref().copied().unwrap_or_default()
+    }
+
     /// Handles as many of the complete requests in `bytes` as the limits allow.
     pub(crate) fn handle(
         &mut self,
@@ -151,7 +156,7 @@ impl Requests {
         self.waits_for_others = false;
         if self
             .waits_for_room
-            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes))
+            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes as usize))
         {
             return (0, Flow::Wait);
         }
@@ -324,7 +329,10 @@ impl<'a> Turn<'a> {
             return self.answer(frame, bytes);
         }
         // A `setWatches` request that this thread has checked stays here, with its position.
-        if let Some(list_bytes) = self.node_cost(&frame).filter(|_| !self.state.next_watch.is_checked()) {
+        if let Some(list_bytes) = self
+            .node_cost(&frame)
+            .filter(|_| !self.state.watch_position().is_checked())
+        {
             return self.gather(frame, list_bytes, bytes);
         }
         // Answer this read on the connection's own thread. It would occupy the node thread for too long, and all clients
@@ -439,13 +447,14 @@ impl<'a> Turn<'a> {
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
                 None if op_has(op, OpCode::sets_watches) => {
-                    let position = &mut self.state.next_watch;
+                    let position = self.state.next_watch.get_or_insert_default();
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
                         tally.add_events(resumed);
                         is_unfinished = true;
                         break;
                     }
+                    self.state.next_watch = None;
                     resumed.after()
                 }
                 None if needs_portions => {
@@ -488,7 +497,7 @@ impl<'a> Turn<'a> {
             if !self.conn.outbox.keep_reply(queue, limits, &mark, copied) {
                 // Retry the read once there is enough memory for the reply. Reads have no side effects, so this is
                 // safe.
-                self.state.waits_for_room = Some(copied);
+                self.state.waits_for_room = Some(copied.try_into().unwrap_or(u32::MAX));
                 break;
             }
             used += frame.whole.len();
