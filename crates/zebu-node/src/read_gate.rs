@@ -11,8 +11,6 @@ use zebu_proto::client::RequestFrame;
 use crate::node::requests::needs_node;
 
 /// Which part of a connection's input has arrived before its last request for a confirmation.
-///
-/// A gate for which [`ReadGate::begin_pass`] is never called stops nothing.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct ReadGate {
     /// Between passes: the length of the start of the unhandled input that is covered.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use parking_lot::{MutexGuard, RwLockReadGuard};
-use zebu_node::{After, ClientRequests, Close, Connection, ReadGate, Reader, Replica, SessionHandle, WatchesResumed};
+use zebu_node::{After, ClientRequests, Close, Connection, Reader, Replica, SessionHandle, WatchesResumed};
 use zebu_proto::client::{LostWatchesPosition, RequestBatch, RequestFrame};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId};
 
@@ -95,10 +95,8 @@ pub(crate) struct Requests {
     login: Option<Box<authentication::Login>>,
     /// The request above `jute.maxbuffer` to which the next bytes belong, or whose error must be sent next.
     skipped: Option<Box<oversized::Skipped>>,
-    /// Stops reads that need a confirmation. Without `linearizableReads`, it stops none.
-    gate: ReadGate,
-    /// When the connection asked for the confirmation that it waits for, in nanoseconds.
-    confirming_since_ns: Option<u64>,
+    /// `None` without `linearizableReads`.
+    confirming: Option<Box<linearizable::Confirming>>,
 }
 
 /// Handles the requests from a single socket read.
@@ -225,7 +223,7 @@ impl Requests {
             turn.state.own_lists = None;
         }
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
-        self.gate.end_pass(&bytes[used..]);
+        self.end_pass(&bytes[used..]);
         self.throttled_since = is_throttled.then(|| throttled_since.unwrap_or(now));
         if throttled_since.is_some() && !is_throttled {
             shared.stats.requests.throttled_ms.add(waited_ms.unwrap_or(0), 1);
@@ -315,7 +313,7 @@ impl<'a> Turn<'a> {
                 return (bytes.len(), Flow::Read);
             }
         }
-        if self.state.gate.stops(&frame, bytes) {
+        if self.is_unconfirmed(&frame, bytes) {
             return self.await_confirmation();
         }
         let is_node_idle = self.submitted.is_empty() && self.conn.in_flight.load(Ordering::Acquire) == 0;
@@ -386,7 +384,7 @@ impl<'a> Turn<'a> {
         RequestFrame::first(bytes, self.shared.clients.frame_bytes_max)
             .ok()
             .flatten()
-            .filter(|frame| !self.state.gate.stops(frame, bytes))
+            .filter(|frame| !self.is_unconfirmed(frame, bytes))
     }
 
     /// Takes the locks for replies from this thread, or returns what the connection must do if it may not be answered now.

@@ -4,37 +4,63 @@
 
 use std::sync::atomic::Ordering;
 
-use zebu_proto::client::RequestBatch;
+use zebu_node::ReadGate;
+use zebu_proto::client::{RequestBatch, RequestFrame};
 
-use super::{Flow, Handled, Turn};
+use super::{Flow, Handled, Requests, Turn};
 use crate::state::events::NodeEvent;
+
+/// What a connection knows about the confirmations of its reads.
+#[derive(Default)]
+pub(super) struct Confirming {
+    gate: ReadGate,
+    /// When the connection asked for the confirmation that it waits for, in nanoseconds.
+    asked_ns: Option<u64>,
+}
+
+impl Requests {
+    /// Ends a pass of the gate, if one has begun.
+    pub(super) fn end_pass(&mut self, unhandled: &[u8]) {
+        if let Some(confirming) = &mut self.confirming {
+            confirming.gate.end_pass(unhandled);
+        }
+    }
+}
 
 impl Turn<'_> {
     /// Begins a pass of the gate over `bytes`. Returns `false` if the connection still waits for its confirmation.
     pub(super) fn begin_pass(&mut self, bytes: &[u8]) -> bool {
-        if let Some(since_ns) = self.state.confirming_since_ns {
-            if self.pause_if_in_flight() {
-                return false;
-            }
-            // The wait is part of the requests' latency.
-            self.now_ns = since_ns;
-            self.state.confirming_since_ns = None;
+        if self.confirming().asked_ns.is_some() && self.pause_if_in_flight() {
+            return false;
         }
-        self.state.gate.begin_pass(bytes);
+        // The wait is part of the requests' latency.
+        self.now_ns = self.confirming().asked_ns.take().unwrap_or(self.now_ns);
+        self.confirming().gate.begin_pass(bytes);
         true
+    }
+
+    /// Returns whether `frame`, which `rest` begins with, is a read that must wait for a confirmation.
+    #[inline]
+    pub(super) fn is_unconfirmed(&self, frame: &RequestFrame<'_>, rest: &[u8]) -> bool {
+        let confirming = self.state.confirming.as_ref();
+        confirming.is_some_and(|confirming| confirming.gate.stops(frame, rest))
     }
 
     /// Asks for a confirmation, which counts as a request in flight until the node ends it.
     #[cold]
     pub(super) fn await_confirmation(&mut self) -> Handled {
         self.submit();
-        self.state.gate.confirmation_asked();
-        self.state.confirming_since_ns = Some(self.now_ns);
+        self.confirming().gate.confirmation_asked();
+        self.confirming().asked_ns = Some(self.shared.clock.ns());
         self.conn.in_flight.fetch_add(1, Ordering::SeqCst);
         self.conn.is_paused.store(true, Ordering::SeqCst);
         let mut requests = self.requests_of(RequestBatch::default());
         requests.confirms_reads = true;
         self.shared.submit(self.conn, NodeEvent::Requests(requests));
         (0, Flow::Wait)
+    }
+
+    fn confirming(&mut self) -> &mut Confirming {
+        self.state.confirming.get_or_insert_default()
     }
 }
