@@ -35,7 +35,8 @@
 //!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
-//! * I19: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
+//! * I19: ClickHouse Keeper's operations work on each connection that was offered them, with the results of a plain model.
+//! * I20: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -99,6 +100,8 @@ pub struct Plan {
     pub has_leader_changes: bool,
     /// Whether each client always has writes in flight while there are faults.
     pub has_busy_clients: bool,
+    /// Whether most servers start with `keeper.enable`, and clients use the extensions that they are offered.
+    pub has_keeper: bool,
     /// `linearizableReads`, on all servers but those of Java. Java leaders then answer syncs without asking a quorum.
     pub has_linearizable_reads: bool,
     /// `holdClientsMs`.
@@ -137,7 +140,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 39] = [
+    pub const ALL: [(&str, Self); 43] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -380,6 +383,7 @@ impl Plan {
             "linearizable-held",
             Self {
                 has_linearizable_reads: true,
+                has_keeper: true,
                 has_queues: true,
                 observers: 2,
                 has_observer_masters: true,
@@ -420,6 +424,36 @@ impl Plan {
                 ..Self::DAMAGED
             },
         ),
+        ("keeper", Self::KEEPER),
+        (
+            "keeper-mixed",
+            Self {
+                is_mixed: true,
+                observers: 1,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-with-observers",
+            Self {
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                has_queues: true,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-low-disks",
+            Self {
+                has_keeper: true,
+                is_read_only: true,
+                low_disk_ms_max: Some(3000),
+                faulty_ms: 15_000,
+                fault_ms_max: 5000,
+                ..Self::DEFAULT
+            },
+        ),
         ("lasting", Self::LASTING),
         (
             "lasting-of-five",
@@ -452,6 +486,12 @@ impl Plan {
         faulty_ms: 3000,
         fault_ms_max: 700,
         request_ms_max: 80,
+        ..Self::HELD
+    };
+
+    const KEEPER: Self = Self {
+        has_keeper: true,
+        request_ms_max: 25,
         ..Self::HELD
     };
 
@@ -502,6 +542,7 @@ impl Plan {
         has_lasting_faults: false,
         has_leader_changes: false,
         has_busy_clients: false,
+        has_keeper: false,
         has_linearizable_reads: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
@@ -583,6 +624,10 @@ pub struct Report {
     pub shortcuts: u64,
     /// Number of steps that left events of clients in the queue.
     pub portions: u64,
+    /// Replies to ClickHouse Keeper's operations that were compared with the model.
+    pub keeper_replies: u64,
+    /// Recursive deletes among them that removed more than one node.
+    pub subtrees_removed: u64,
     /// Watch events.
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
@@ -626,6 +671,8 @@ impl Report {
         self.repeated += other.repeated;
         self.shortcuts += other.shortcuts;
         self.portions += other.portions;
+        self.keeper_replies += other.keeper_replies;
+        self.subtrees_removed += other.subtrees_removed;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);

@@ -1,4 +1,4 @@
-//! Scenarios with `linearizableReads`. The simulator checks every read (I19).
+//! Scenarios with `linearizableReads`. The simulator checks every read (I20).
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan, Violation};
 
