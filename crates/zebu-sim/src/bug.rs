@@ -245,6 +245,10 @@ pub enum Bug {
     TreeRepairedInVain,
     /// Two trees that differ from the digests of the history outvote the one that has them.
     DoubtedTreesOutvote,
+    /// Linearizable reads rely on the sync of a Java leader, which asks no quorum.
+    JavaSyncTrusted,
+    /// Linearizable reads join a confirmation that began before they arrived.
+    EarlierConfirmationShared,
 }
 
 impl Bug {
@@ -301,6 +305,8 @@ impl Bug {
             Self::WrongLeaderStays => Some(Fault::LeadsWithWrongTree),
             Self::DoubtedTreesOutvote => Some(Fault::CountsDoubtedTrees),
             Self::TreeRepairedInVain => Some(Fault::RepairsInVain),
+            Self::JavaSyncTrusted => Some(Fault::TrustsAnySync),
+            Self::EarlierConfirmationShared => Some(Fault::SharesEarlierConfirmation),
             _ => None,
         }
     }
@@ -340,7 +346,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 105] = [
+    pub const ALL: [Self; 107] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -446,5 +452,7 @@ impl Bug {
         Self::WrongLeaderStays,
         Self::TreeRepairedInVain,
         Self::DoubtedTreesOutvote,
+        Self::JavaSyncTrusted,
+        Self::EarlierConfirmationShared,
     ];
 }
