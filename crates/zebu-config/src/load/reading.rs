@@ -299,7 +299,7 @@ impl Draft {
             self.notices.push(Notice::new(&settings.place(key), kind));
         }
         if self.config.keeper_enabled {
-            // The server then answers Keeper's words whatever the list says.
+            // Keeper's words exist only then.
             self.strange_words
                 .retain(|word| !["apiv", "ftfl", "lgif"].contains(&word.as_str()));
         }

@@ -21,6 +21,10 @@ const HARMLESS: [&str; 10] = [
     "conf", "dirs", "envi", "hash", "isro", "mntr", "ruok", "srvr", "stat", "wchs",
 ];
 
+/// ClickHouse Keeper's words, which exist only with `keeper.enable`. They show no more than `srvr` and any session do, so they
+/// are allowed by default.
+const KEEPER_WORDS: [&str; 3] = ["apiv", "ftfl", "lgif"];
+
 /// The four-letter commands that the server allows (`4lw.commands.whitelist`).
 ///
 /// zebu's default is [`FourLetterWords::harmless`], because most monitoring tools do not work with Java's default of
@@ -32,29 +36,29 @@ impl FourLetterWords {
     /// Allows all words (`*`).
     #[must_use]
     pub fn all() -> Self {
-        Self(BTreeSet::from(WORDS))
+        Self(WORDS.into_iter().chain(KEEPER_WORDS).collect())
     }
 
     /// Allows these four-letter commands: `ruok`, `srvr`, `stat`, `mntr`, `conf`, `isro`, `envi`, `dirs`, `hash` and
-    /// `wchs`.
+    /// `wchs`, and those that `keeper.enable` adds.
     #[must_use]
     pub fn harmless() -> Self {
-        Self(BTreeSet::from(HARMLESS))
+        Self(HARMLESS.into_iter().chain(KEEPER_WORDS).collect())
     }
 
-    /// Returns whether the server answers the command `word`. Returns `false` if ZooKeeper has no such command.
+    /// Returns whether the server answers the command `word`. Returns `false` if there is no such command.
     #[must_use]
     pub fn allows(&self, word: &str) -> bool {
         self.0.contains(word)
     }
 
-    /// Returns the allowed commands in alphabetical order.
+    /// Returns the allowed commands of ZooKeeper in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.0.iter().copied()
+        self.0.iter().copied().filter(|word| !KEEPER_WORDS.contains(word))
     }
 
     /// Parses a list from `zoo.cfg`: comma-separated four-letter commands, or `*` for all commands. `srvr` is always
-    /// allowed, because ZooKeeper's status script needs it. Also returns the items that are not four-letter commands.
+    /// allowed, because ZooKeeper's status script needs it. Also returns the items that are not ZooKeeper's commands.
     ///
     /// Source: `FourLetterCommands.isEnabled`.
     pub(crate) fn from_list(list: &str) -> (Self, Vec<String>) {
@@ -64,6 +68,7 @@ impl FourLetterWords {
             if item == "*" {
                 return (Self::all(), strangers);
             }
+            words.extend(KEEPER_WORDS.into_iter().find(|word| *word == item));
             match WORDS.iter().find(|word| **word == item) {
                 Some(word) => drop(words.insert(word)),
                 None => strangers.push(item.to_owned()),
@@ -75,5 +80,19 @@ impl FourLetterWords {
     /// Allows the `isro` command, which clients use to check whether a server is read-only.
     pub(crate) fn allow_isro(&mut self) {
         self.0.insert("isro");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keepers_words_are_allowed_unless_a_list_leaves_them_out() {
+        let listed = |list| FourLetterWords::from_list(list).0;
+        for words in [FourLetterWords::harmless(), listed("*"), listed("ruok, ftfl")] {
+            assert!(words.allows("ftfl"));
+        }
+        assert!(!listed("ruok, ftfl").allows("lgif"));
     }
 }

@@ -1,4 +1,4 @@
-//! Answers ClickHouse Keeper's words. They show no more than `srvr` and any session do, so no whitelist applies.
+//! Answers ClickHouse Keeper's words.
 
 use std::fmt::Write;
 

@@ -203,7 +203,7 @@ async fn until_closed(conn: &Conn) {
 /// Returns the refusal message for a four-letter word, or `None` if the server will run the command.
 fn refusal(word: Word, allowed: &FourLetterWords, serves_clients: bool) -> Option<String> {
     let name = word.name();
-    if !allowed.allows(name) && !matches!(word, Word::Keeper(_)) && !is_telnet_close_allowed(allowed, word) {
+    if !allowed.allows(name) && !is_telnet_close_allowed(allowed, word) {
         return Some(format!("{name} is not executed because it is not in the whitelist.\n"));
     }
     let is_refused = !serves_clients && word.needs_service();
