@@ -79,11 +79,6 @@ pub fn remove_at_once(client: &Client, root: &str, version: i32, nodes_max: u32)
 }
 
 fn remove_once(client: &Client, root: &str, version: i32, deleted: &mut u64) -> Result<(), SubtreeError> {
-    let at_once = remove_at_once(client, root, version, u32::MAX);
-    if let Some(nodes) = at_once.map_err(|error| SubtreeError::Write(root.to_owned(), error))? {
-        *deleted += u64::from(nodes);
-        return Ok(());
-    }
     let mut paths = Vec::new();
     for entry in Walk::new(client, root, Reads::default()) {
         let entry = entry?;
@@ -91,6 +86,12 @@ fn remove_once(client: &Client, root: &str, version: i32, deleted: &mut u64) -> 
             return Err(SubtreeError::Read(entry.path, ClientError::Refused(ErrorCode::NoAuth)));
         }
         paths.push(entry.path);
+    }
+    // This comes after the walk, because the server would also delete nodes that the client may not read.
+    let at_once = remove_at_once(client, root, version, u32::MAX);
+    if let Some(nodes) = at_once.map_err(|error| SubtreeError::Write(root.to_owned(), error))? {
+        *deleted += u64::from(nodes);
+        return Ok(());
     }
     paths.reverse();
     let mut rest = paths.as_slice();

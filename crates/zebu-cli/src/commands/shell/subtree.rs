@@ -94,6 +94,13 @@ pub(crate) fn delete(
     shown: impl Fn(&str) -> String,
 ) -> Result<usize, ShellError> {
     client.wait_connected().reading(root)?;
+    let mut paths = Vec::new();
+    let denied = walk(client, root, false, &mut |path| {
+        paths.push(path.to_owned());
+        Ok(Visit::Go)
+    })?;
+    denied.check(&shown)?;
+    // This comes after the walk, because the server would also delete nodes that the client may not read.
     let nodes_max = u32::try_from(batch)
         .ok()
         .filter(|_| batch != DEFAULT_BATCH)
@@ -102,12 +109,6 @@ pub(crate) fn delete(
     if let Some(nodes) = at_once.map_err(|error| ShellError::on(error, Target::Write(shown(root))))? {
         return Ok(nodes as usize);
     }
-    let mut paths = Vec::new();
-    let denied = walk(client, root, false, &mut |path| {
-        paths.push(path.to_owned());
-        Ok(Visit::Go)
-    })?;
-    denied.check(&shown)?;
     // The walk visits parents before their children, but children must be deleted first, so reverse the order.
     paths.reverse();
     let mut deleted = 0;

@@ -262,6 +262,10 @@ fn deleteall_is_one_transaction_where_the_server_offers_that() {
         let after = other.ask(&Op::Exists("/a".into()));
         assert_eq!((after.err, after.zxid - before), (-101, transactions), "{line}");
     }
+    other.ask(&creates);
+    shell.ok("setAcl /a/7 world:anyone:cdwa");
+    assert!(shell.fails("deleteall /a").contains("/a/7"));
+    assert_eq!(other.ask(&Op::Exists("/a/8".into())).err, 0);
 }
 
 #[test]
