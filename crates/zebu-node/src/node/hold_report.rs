@@ -41,10 +41,10 @@ pub enum Loss {
 }
 
 impl Loss {
-    /// Returns whether a client has lost the connection of a live session.
+    /// Returns whether a client has lost the connection of a live session, other than by design.
     #[must_use]
     pub const fn is_harmful(self) -> bool {
-        !matches!(self, Self::Handshake | Self::Ended)
+        !matches!(self, Self::Handshake | Self::Ended | Self::KeeperWrites)
     }
 }
 
