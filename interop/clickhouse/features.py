@@ -34,6 +34,17 @@ def keeper_map(house: House, name: str, is_compressed: bool) -> str:
     return f"{ROWS} rows in {requests} requests"
 
 
+def large_keeper_maps(house: House, name: str) -> None:
+    """ClickHouse reads each table with one request: first the reply is too long for one moment, then the request."""
+    for rows, key_bytes, value_bytes in [(3000, 8, 7000), (6000, 600, 1)]:
+        house.ask(f"CREATE TABLE large (key String, value String) ENGINE = KeeperMap('/{name}-large') PRIMARY KEY key")
+        row = f"leftPad(toString(number), {key_bytes}), repeat('x', {value_bytes})"
+        for first in range(0, rows, 500):
+            house.ask(f"INSERT INTO large SELECT {row} FROM numbers({first}, 500)")
+        house.expect("SELECT count(), sum(length(value)) FROM large", f"{rows}\t{rows * value_bytes}")
+        house.ask("DROP TABLE large SYNC")
+
+
 def transactions(house: House) -> None:
     house.ask("CREATE TABLE ledger (id UInt64) ENGINE = MergeTree ORDER BY id")
     for row, end in [(1, "COMMIT"), (2, "ROLLBACK"), (3, "COMMIT")]:
@@ -84,6 +95,7 @@ def main() -> None:
     house.ask("CREATE DATABASE work ENGINE = Atomic")
     house.ask("USE work")
     figures = keeper_map(house, folder.name, "use_compression" in switches)
+    large_keeper_maps(house, folder.name)
     transactions(house)
     for mode in ["ordered", "unordered"]:
         queue(house, folder.name, bucket, mode)

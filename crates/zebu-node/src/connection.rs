@@ -35,6 +35,14 @@ pub trait Connection: Clone {
     fn keeper_offer(&self) -> KeeperOffer {
         KeeperOffer::Nothing
     }
+
+    /// Records that the client has asked for Keeper's feature flags, whether or not there are any.
+    fn note_keeper_client(&self) {}
+
+    /// Returns whether the client may need results in an error reply to a multi. See [`encode_refusal`](crate::encode_refusal).
+    fn reads_results_after_error(&self) -> bool {
+        false
+    }
 }
 
 /// How much of ClickHouse Keeper's protocol a server offers, or has offered on a connection.

@@ -114,7 +114,16 @@ impl Rope {
         }
     }
 
-    fn cut(&mut self) {
+    /// Appends the bytes of `other` without copying them.
+    pub(crate) fn append(&mut self, mut other: Self) {
+        self.cut();
+        other.cut();
+        self.chunk_bytes += other.chunk_bytes;
+        self.shared_bytes += other.shared_bytes;
+        self.chunks.append(&mut other.chunks);
+    }
+
+    pub(crate) fn cut(&mut self) {
         if self.tail.is_empty() {
             return;
         }

@@ -19,7 +19,7 @@ use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
 use crate::connection::{Answered, Close, ConnId, Connection, Outputs};
 use crate::host::{Host, Progress, Stopped};
-use crate::read::{After, Reader, Replica, WatchAccess};
+use crate::read::{After, Reader, Replica, WatchAccess, encode_refusal};
 use crate::watch::WatchTable;
 
 impl<C: Connection> Node<C> {
@@ -276,7 +276,15 @@ impl<C: Connection> Common<C> {
         let zxid = record.header.zxid;
         let mut reply = |conn: &C, requested: &RequestedOps| {
             outputs.send(conn, |rope| {
-                encode_reply((queued.xid, queued.op), zxid, &record.txn, requested, outcome, rope)
+                encode_reply(
+                    conn,
+                    (queued.xid, queued.op),
+                    zxid,
+                    &record.txn,
+                    requested,
+                    outcome,
+                    rope,
+                )
             });
             if queued.op == OpCode::CloseSession.code() {
                 outputs.close(conn, Close::AfterOutput);
@@ -365,7 +373,7 @@ impl<C: Connection> Common<C> {
                     });
                 }
                 PendingKind::Refused(error) => outputs.send(conn, |rope| {
-                    rope.reply(ReplyHeader::error(queued.xid, zxid, *error), |_| {});
+                    encode_refusal(conn, queued.op, ReplyHeader::error(queued.xid, zxid, *error), rope);
                 }),
                 PendingKind::CutOff => after = After::Close,
                 PendingKind::CloseLocal => {

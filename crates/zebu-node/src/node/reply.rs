@@ -8,8 +8,9 @@ use zebu_proto::txn::{CreateTxn, CreateTxnKind, Txn};
 use zebu_proto::{OpCode, Stat, ValueRef, Xid, Zxid};
 use zebu_tree::{DecodedWrite, Outcome};
 
+use crate::connection::Connection;
 use crate::output::Rope;
-use crate::read::encode_multi_error;
+use crate::read::{encode_multi_error, encode_refusal};
 
 /// The opcodes in a multi request. Empty if the elements of its transaction show them, as they nearly always do.
 ///
@@ -44,6 +45,7 @@ impl RequestedOps {
 
 /// Appends the reply to a write with opcode `op`, built from the write's transaction and outcome.
 pub(super) fn encode_reply(
+    conn: &impl Connection,
     (xid, op): (Xid, i32),
     zxid: Zxid,
     txn: &Txn,
@@ -56,8 +58,11 @@ pub(super) fn encode_reply(
         // A refused multi reports its errors in the per-operation results, not in the header.
         Outcome::Done | Outcome::Stat(_) | Outcome::Multi(_) => 0,
     };
-    out.reply(ReplyHeader { xid, zxid, err }, |out| match (txn, outcome) {
-        _ if err != 0 => {}
+    let header = ReplyHeader { xid, zxid, err };
+    if err != 0 {
+        return encode_refusal(conn, op, header, out);
+    }
+    out.reply(header, |out| match (txn, outcome) {
         (Txn::Multi(elements), Outcome::Multi(outcomes)) => {
             match OpCode::from_i32(op).filter(|op| op.is_keeper_write()) {
                 Some(op) => elements

@@ -40,6 +40,8 @@ const GIVEN: u8 = 2;
 pub(super) struct Keeper {
     offer: KeeperOffer,
     zone: String,
+    /// The longest multiRead request, if the host accepts longer ones than other requests.
+    request_bytes_max: Option<usize>,
     hint: AtomicU8,
 }
 
@@ -48,14 +50,8 @@ impl Keeper {
         Self {
             offer: KeeperOffer::Nothing,
             zone: String::new(),
+            request_bytes_max: None,
             hint: AtomicU8::new(UNASKED),
-        }
-    }
-
-    /// Notes a getData that has failed.
-    pub(super) fn note_miss(&self, path: &str) {
-        if path == keeper::FEATURE_FLAGS {
-            self.hint.fetch_max(DUE, Ordering::Relaxed);
         }
     }
 }
@@ -65,6 +61,26 @@ impl Replica {
     pub fn enable_keeper(&mut self, availability_zone: &str) {
         self.keeper.offer = KeeperOffer::Writes;
         self.keeper.zone = availability_zone.into();
+    }
+
+    /// Sets the length that clients are told as `max_request_size`.
+    pub const fn announce_request_limit(&mut self, bytes: usize) {
+        self.keeper.request_bytes_max = Some(bytes);
+    }
+
+    /// Notes a getData that is answered from the tree.
+    #[inline]
+    pub(super) fn note_get(&self, conn: &impl Connection, path: &str) {
+        if path == keeper::FEATURE_FLAGS {
+            conn.note_keeper_client();
+            self.keeper.hint.fetch_max(DUE, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns whether the tree has a node in the place of the flags.
+    #[must_use]
+    pub fn has_stored_flags(&self) -> bool {
+        self.tree.node(keeper::FEATURE_FLAGS).is_some()
     }
 
     /// Sets whether Keeper's writes can be carried out in the role that begins. Has no effect while the extensions are off.
@@ -102,7 +118,8 @@ impl Replica {
         }
     }
 
-    /// Returns `true` once, after a client has asked for the features while the extensions are off.
+    /// Returns `true` once, after a client has asked for the features while the extensions are off, or while the
+    /// tree [has such a node](Self::has_stored_flags).
     #[inline]
     pub fn take_keeper_hint(&self) -> bool {
         let hint = &self.keeper.hint;
@@ -115,10 +132,13 @@ impl Replica {
         op.is_client_request() && (!op.is_keeper() || self.has_keeper())
     }
 
-    /// Returns whether getData and exists are answered for `path` without the tree.
+    /// Returns whether getData and exists are answered for `path` without the tree. A node that was stored earlier wins,
+    /// as it does in lists, except for the flags: wrong ones would make clients send what nobody carries out.
     #[inline]
     pub(super) fn announces(&self, path: &str) -> bool {
-        self.has_keeper() && keeper::is_announcement(path)
+        self.has_keeper()
+            && keeper::is_announcement(path)
+            && (path == keeper::FEATURE_FLAGS || self.tree.node(path).is_none())
     }
 
     /// Appends the result of a getData or an exists for a path that this server [announces](Self::announces).
@@ -127,12 +147,19 @@ impl Replica {
         let data: Vec<u8> = match path {
             keeper::FEATURE_FLAGS => self.keeper_features().to_bytes().into(),
             keeper::API_VERSION => keeper::API_VERSION_TEXT.into(),
-            keeper::MAX_REQUEST_SIZE => self.tree.settings().txn_bytes_max.to_string().into(),
+            keeper::MAX_REQUEST_SIZE => {
+                let usual = self.tree.settings().txn_bytes_max;
+                self.keeper.request_bytes_max.unwrap_or(usual).to_string().into()
+            }
             _ => self.keeper.zone.as_bytes().into(),
         };
         if op == OpCode::GetData {
             if path == keeper::FEATURE_FLAGS {
+                conn.note_keeper_client();
                 conn.note_keeper_offer(self.keeper.offer);
+                if self.has_stored_flags() {
+                    self.keeper.hint.fetch_max(DUE, Ordering::Relaxed);
+                }
             }
             out.buffer(Some(&data));
         }

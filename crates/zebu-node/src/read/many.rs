@@ -106,7 +106,8 @@ impl Replica {
                 .is_some_and(|request| self.long_lists(&request).is_ok_and(|long| !long.is_empty()))
     }
 
-    /// Like [`Replica::read_long_list`], for a request that [needs portions](Replica::needs_portions).
+    /// Like [`Replica::read_long_list`], for a request that [needs portions](Replica::needs_portions). Returns `None`,
+    /// without a reply, if the request is too large for one moment and [may be split](Replica::may_split).
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the lists")]
     pub fn read_in_portions<C: Connection>(
         &self,
@@ -117,20 +118,22 @@ impl Replica {
         body: &[u8],
         read: &mut LongRead,
         out: &mut Rope,
-    ) -> bool {
+    ) -> Option<bool> {
         let Some(request) = OpCode::from_i32(op).and_then(|op| Request::decode(op, body).ok()) else {
             self.read(watches, reader, xid, op, body, out);
-            return true;
+            return Some(true);
         };
         let answered = match self.update_lists(reader, &request, read) {
-            Ok(false) => return false,
+            Ok(false) => return Some(false),
             Ok(true) => self.read_many(watches, reader, xid, &request, &read.lists, out),
             Err(error) => Err(error),
         };
-        if let Err(error) = answered {
-            out.reply(ReplyHeader::error(xid, self.tree.last_zxid(), error), |_| {});
+        match answered {
+            Ok(()) => {}
+            Err(ErrorCode::BadArguments) if Self::may_split(reader.conn, op) => return None,
+            Err(error) => out.reply(ReplyHeader::error(xid, self.tree.last_zxid(), error), |_| {}),
         }
-        true
+        Some(true)
     }
 
     /// Returns the positions of the long lists in a request. Fails if its lists cannot fit into a reply.
@@ -268,7 +271,7 @@ impl Replica {
 
     /// Appends `header` and the result of one read, or nothing if the read fails. Adds to `visited` what the nodes that it
     /// has examined count as.
-    fn encode_result<C: Connection>(
+    pub(super) fn encode_result<C: Connection>(
         &self,
         reader: &Reader<'_, C>,
         read: &ReadRequest<'_>,

@@ -23,6 +23,7 @@ use crate::watch::{WatchMode, WatchTable, event_frame};
 
 mod keeper;
 pub(crate) mod many;
+pub(crate) mod split;
 
 /// This server's copy of the tree, as of the last applied transaction.
 pub struct Replica {
@@ -341,9 +342,8 @@ impl Replica {
                 out.reply(ok, |out| self.announce(reader.conn, request.op(), path, out));
             }
             Request::GetData { path, watch } => {
-                let node = self
-                    .readable(reader, path)
-                    .inspect_err(|_| self.keeper.note_miss(path))?;
+                self.note_get(reader.conn, path);
+                let node = self.readable(reader, path)?;
                 if *watch {
                     self.with_room(watches, reader)?
                         .add_data(reader.conn, path, WatchMode::Standard);
@@ -635,6 +635,22 @@ fn encode_children(node: &NodeView<'_>, out: &mut Rope) {
     for name in node.children() {
         out.string(name);
     }
+}
+
+/// Appends the reply to a request with opcode `op` that is refused as a whole.
+///
+/// The C client's `zoo_multi` reads results even after an error. It aborts without any, and reports success if none has
+/// failed (source: `process_sync_completion`). ClickHouse drops its session if an error has a body. A multi that cannot be
+/// decoded comes from neither, and is answered as Java answers it.
+#[cold]
+pub fn encode_refusal(conn: &impl Connection, op: i32, header: ReplyHeader, out: &mut Rope) {
+    let is_multi = op == OpCode::Multi.code() && header.err != ErrorCode::MarshallingError.code();
+    out.reply(header, |out| {
+        if is_multi && conn.reads_results_after_error() {
+            encode_multi_error(header.err, out);
+            MultiHeader::END.encode(out);
+        }
+    });
 }
 
 /// Encodes an error as the result of one element of a multi. The error code is written twice, because some clients read

@@ -108,6 +108,7 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8], spok
     };
     if let Some(dialect) = dialect {
         conn.outbox.speak(dialect);
+        conn.mark_as_keeper_client();
     }
     *spoken = dialect;
     conn.outbox.peek().stats.received += 1;

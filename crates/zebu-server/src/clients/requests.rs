@@ -16,13 +16,14 @@ use crate::connection::outbox::Queue;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::gate;
-use crate::state::long_lists::OwnLists;
+use crate::state::long_lists::OwnRead;
 use crate::state::shared::{ServerRole, Shared};
 use crate::telemetry::oversized::excess_of_reply;
 
 mod authentication;
 mod linearizable;
 mod oversized;
+mod own_reads;
 mod tally;
 mod throttled;
 
@@ -83,8 +84,10 @@ pub(crate) struct Requests {
     /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
     /// every idle connection holds this struct.
     next_watch: Option<Box<LostWatchesPosition>>,
-    /// The long lists for the next request, if it is one of ClickHouse Keeper's and has begun to read them.
-    own_lists: Option<Box<OwnLists>>,
+    /// What the next request has read so far, if it is one of ClickHouse Keeper's and takes several turns.
+    own_read: Option<Box<OwnRead>>,
+    /// Whether the next request is a multiRead that waits for its turn to be read in portions.
+    is_too_large_for_one_moment: bool,
     /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
     /// requests. At most `NODE_LISTS_BYTES_MAX` bytes.
     node_lists_bytes: u32,
@@ -116,8 +119,8 @@ struct Turn<'a> {
     received: u64,
     /// Whether the remaining requests must wait because too many requests are in flight server-wide.
     is_throttled: bool,
-    /// Whether a portion of `Requests::own_lists` was read.
-    has_continued_lists: bool,
+    /// Whether a portion of `Requests::own_read` was read.
+    has_continued_read: bool,
 }
 
 /// Locks on the tree and on the connection's output queue. Replies that are queued while both locks are held reflect
@@ -137,6 +140,10 @@ impl Requests {
     /// much memory server-wide.
     pub(crate) const fn waits_for_room(&self) -> bool {
         self.waits_for_room.is_some()
+    }
+
+    fn forget_own_read(&mut self) {
+        (self.own_read, self.is_too_large_for_one_moment) = (None, false);
     }
 
     fn watch_position(&self) -> LostWatchesPosition {
@@ -180,7 +187,7 @@ impl Requests {
             submitted: RequestBatch::default(),
             received: 0,
             is_throttled: false,
-            has_continued_lists: false,
+            has_continued_read: false,
         };
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
@@ -218,9 +225,9 @@ impl Requests {
             is_late = false;
         };
         turn.submit();
-        if !turn.has_continued_lists {
+        if !turn.has_continued_read {
             // A connection that waits for anything else must not keep the others from building their lists.
-            turn.state.own_lists = None;
+            turn.state.forget_own_read();
         }
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
         self.end_pass(&bytes[used..]);
@@ -295,7 +302,7 @@ impl<'a> Turn<'a> {
             self.log_refusal(
                 "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth, sasl.protectRoot)",
             );
-            self.refuse(frame.xid, ErrorCode::SessionClosedRequireSaslAuth);
+            self.refuse(&frame, ErrorCode::SessionClosedRequireSaslAuth);
             return (bytes.len(), Flow::Wait);
         }
         if frame.op == OpCode::Auth.code() {
@@ -417,11 +424,6 @@ impl<'a> Turn<'a> {
             Ok(held) => held,
             Err(flow) => return (0, flow),
         };
-        let reader = Reader {
-            conn: self.conn,
-            session: self.session,
-            ids: &self.ids,
-        };
         let limits = &self.shared.clients.limits;
         let mut used = 0;
         let mut copied_total = 0;
@@ -437,10 +439,16 @@ impl<'a> Turn<'a> {
             let mark = queue.rope.mark();
             let watches = &self.shared.watches;
             let RequestFrame { xid, op, body, .. } = frame;
+            let reader = Reader {
+                conn: self.conn,
+                session: self.session,
+                ids: &self.ids,
+            };
             let long_list = Some(op)
                 .filter(|op| op_has(*op, OpCode::has_listing))
                 .and_then(|op| replica.long_list(op, body));
-            let needs_portions = long_list.is_none() && replica.needs_portions(op, body);
+            let needs_portions =
+                Replica::may_split(self.conn, op) || long_list.is_none() && replica.needs_portions(op, body);
             let is_long_list = long_list.is_some();
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
@@ -456,14 +464,7 @@ impl<'a> Turn<'a> {
                     resumed.after()
                 }
                 None if needs_portions => {
-                    let generation = self.shared.replica.tree_generation();
-                    let begun = self.state.own_lists.take().filter(|own| own.generation == generation);
-                    let mut own = begun.or_else(|| self.shared.clients.long_lists.begin_own(generation));
-                    let is_answered = own.as_mut().is_some_and(|own| {
-                        replica.read_in_portions(watches, &reader, xid, op, body, &mut own.read, &mut queue.rope)
-                    });
-                    if !is_answered {
-                        (self.state.own_lists, self.has_continued_lists) = (own, true);
+                    if !self.continue_own_read(replica, &frame, &mut queue.rope) {
                         is_unfinished = true;
                         break;
                     }
@@ -503,13 +504,18 @@ impl<'a> Turn<'a> {
             tally.add_events(resumed);
             let reply_bytes = queue.rope.len().saturating_sub(before + resumed.event_bytes);
             tally.add_reply(&frame, reply_bytes);
-            self.count_for_busiest(&frame);
+            // Counting decodes the whole request, which would hold the lock for too long.
+            if !needs_portions || frame.bytes() <= self.shared.clients.frame_bytes_max {
+                self.count_for_busiest(&frame);
+            }
             if after == After::Close {
                 flow = Flow::Wait;
                 break;
             }
             let frame_bytes = reply_bytes.saturating_sub(4);
-            if let Some((excess, limit)) = excess_of_reply(frame_bytes, self.shared.clients.frame_bytes_max) {
+            if let Some((excess, limit)) = excess_of_reply(frame_bytes, self.shared.clients.frame_bytes_max)
+                && !self.conn.is_keeper_client()
+            {
                 let path = oversized::path_of_long_reply(replica.tree(), &frame);
                 long_reply = Some((excess, path, [frame_bytes, limit]));
                 yields = true;
@@ -537,8 +543,11 @@ impl<'a> Turn<'a> {
         let zxid = held.replica.tree().last_zxid();
         tally.report_to_connection(&mut held.queue, zxid, self.now);
         let is_hint_due = held.replica.take_keeper_hint();
+        let has_stored_flags = is_hint_due && held.replica.has_stored_flags();
         drop(held);
-        if is_hint_due {
+        if has_stored_flags {
+            tracing::warn!(target: LOG_TARGET, "the tree has a node /keeper/feature_flags: without keeper.enable, ClickHouse takes it for this server's features, and with it, the node's data cannot be read or exported; delete the node");
+        } else if is_hint_due {
             tracing::info!(target: LOG_TARGET, "a client has asked for ClickHouse Keeper's extensions, and continues without them; keeper.enable=true offers them");
         }
         if let Some((excess, path, sizes)) = long_reply {

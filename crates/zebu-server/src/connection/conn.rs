@@ -53,6 +53,8 @@ pub(crate) struct Conn {
     pub(crate) large: LargeShare,
     /// The greatest [`KeeperOffer`] that the client has read. The lock of the tree orders the accesses that matter.
     keeper_offer: AtomicU8,
+    /// Whether the client has asked for Keeper's flags or used one of its handshakes. It then is no Java or C client.
+    is_keeper_client: AtomicBool,
     close: AtomicU8,
     /// Whether a write to the socket has failed.
     has_no_output: AtomicBool,
@@ -101,6 +103,14 @@ const CLOSE_AFTER_OUTPUT: u8 = 1;
 const CLOSE_NOW: u8 = 2;
 
 impl Conn {
+    pub(crate) fn mark_as_keeper_client(&self) {
+        self.is_keeper_client.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_keeper_client(&self) -> bool {
+        self.is_keeper_client.load(Ordering::Relaxed)
+    }
+
     /// Creates a connection's state. `secured` is the result of the TLS handshake, if the client uses TLS.
     pub(crate) fn new(
         id: ConnId,
@@ -133,6 +143,7 @@ impl Conn {
             is_choked: AtomicBool::new(false),
             large,
             keeper_offer: AtomicU8::new(KeeperOffer::Nothing as u8),
+            is_keeper_client: AtomicBool::new(false),
             close: AtomicU8::new(OPEN),
             has_no_output: AtomicBool::new(false),
             awaits_session_since: AtomicU64::new(0),
@@ -319,6 +330,14 @@ impl Connection for ConnHandle {
 
     fn note_keeper_offer(&self, offer: KeeperOffer) {
         self.0.keeper_offer.fetch_max(offer as u8, Ordering::Relaxed);
+    }
+
+    fn note_keeper_client(&self) {
+        self.mark_as_keeper_client();
+    }
+
+    fn reads_results_after_error(&self) -> bool {
+        !self.is_keeper_client()
     }
 
     fn keeper_offer(&self) -> KeeperOffer {

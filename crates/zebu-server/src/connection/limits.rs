@@ -69,7 +69,7 @@ pub(crate) struct Limits {
     requests: AtomicUsize,
     request_bytes: AtomicUsize,
     /// Total size of the unsent replies, excluding node data that they reference in the tree instead of copying.
-    unsent_bytes: AtomicUsize,
+    unsent_bytes: Arc<AtomicUsize>,
     /// Total size of the node data that unsent replies reference in the tree instead of copying. This data costs extra
     /// memory only if the node changes before the reply is sent.
     shared_bytes: AtomicUsize,
@@ -77,13 +77,25 @@ pub(crate) struct Limits {
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
-    /// For `setWatches` requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
+    /// For `setWatches` and multiRead requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
     pub(crate) watch_frames: Arc<FrameRoom>,
     /// For compressed blocks and their content. A connection reserves here before it reserves for a frame, and never
     /// the other way round, so no two connections wait for each other.
     pub(crate) blocks: Arc<FrameRoom>,
     waiters: AtomicUsize,
     below: Notify,
+}
+
+/// See [`Limits::count_unfinished`].
+pub(crate) struct Unfinished {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// A snapshot of the memory used by all connections.
@@ -113,7 +125,7 @@ impl Limits {
             large: LargeRequests::new(&limits.large_requests),
             requests: AtomicUsize::new(0),
             request_bytes: AtomicUsize::new(0),
-            unsent_bytes: AtomicUsize::new(0),
+            unsent_bytes: Arc::default(),
             shared_bytes: AtomicUsize::new(0),
             replaced_bytes: AtomicUsize::new(0),
             partial_bytes: AtomicUsize::new(0),
@@ -221,6 +233,15 @@ impl Limits {
         let after = if unsent > UNSENT_BYTES_COUNTED_MIN { unsent } else { 0 };
         adjust(&self.unsent_bytes, counted, after);
         after
+    }
+
+    /// Counts a reply that is still being built as unsent, until the result is dropped.
+    pub(crate) fn count_unfinished(&self, bytes: usize) -> Unfinished {
+        self.unsent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Unfinished {
+            total: self.unsent_bytes.clone(),
+            bytes,
+        }
     }
 
     /// Like [`Limits::unsent`], but for node data that replies reference instead of copying. This data is counted

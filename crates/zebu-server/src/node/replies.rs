@@ -291,7 +291,9 @@ impl Replies {
     #[inline]
     fn check_length(&mut self, conn: &ConnHandle, op: i32, path: impl FnOnce() -> Option<String>) {
         let bytes = self.sent_bytes.saturating_sub(4);
-        if let Some((excess, limit)) = excess_of_reply(bytes, self.shared.clients.frame_bytes_max) {
+        if let Some((excess, limit)) = excess_of_reply(bytes, self.shared.clients.frame_bytes_max)
+            && !conn.is_keeper_client()
+        {
             self.long_replies.push(Incident {
                 excess,
                 op,

@@ -9,8 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use zebu_node::{Listing, LongRead};
+use zebu_node::{Listing, LongRead, SplitRead};
 use zebu_proto::Millis;
+
+use crate::connection::limits::Unfinished;
 
 /// Maximum number of tree entries to scan for children before releasing the tree lock. Such a scan takes a few hundred
 /// microseconds, during which the other connections on the same thread must wait. The delays add up if several
@@ -38,11 +40,26 @@ impl Default for LongLists {
     }
 }
 
-/// The lists of one request.
-pub(crate) struct OwnLists {
+/// What one request has read so far.
+pub(crate) enum Progress {
+    /// The long lists for a reply that shows one moment.
+    Lists(LongRead),
+    /// The results of a multiRead that is too large for that.
+    Split(SplitRead),
+}
+
+impl Progress {
+    pub(crate) fn split() -> Self {
+        Self::Split(SplitRead::new(PORTION))
+    }
+}
+
+/// A request that is read in portions.
+pub(crate) struct OwnRead {
     /// See [`LongList::generation`].
     pub(crate) generation: u64,
-    pub(crate) read: LongRead,
+    pub(crate) progress: Progress,
+    pub(crate) counted: Option<Unfinished>,
     _turn: OwnedSemaphorePermit,
 }
 
@@ -75,12 +92,16 @@ impl LongLists {
         list.clone()
     }
 
-    /// Begins the lists of one request, unless too many others are being built.
-    pub(crate) fn begin_own(&self, generation: u64) -> Option<Box<OwnLists>> {
-        Some(Box::new(OwnLists {
+    /// Begins one request, unless too many others are being read.
+    pub(crate) fn begin_own(&self, generation: u64, has_long_lists: bool) -> Option<Box<OwnRead>> {
+        Some(Box::new(OwnRead {
             _turn: self.turns.clone().try_acquire_owned().ok()?,
             generation,
-            read: LongRead::new(PORTION),
+            progress: match has_long_lists {
+                true => Progress::Lists(LongRead::new(PORTION)),
+                false => Progress::split(),
+            },
+            counted: None,
         }))
     }
 

@@ -52,6 +52,8 @@ const TRACE_MASK: i64 = 306;
 
 /// Limit for `setWatches`, in which the C client sends all its watches: room for half a million long paths.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
+/// Suffices for the 65,409 rows that ClickHouse reads at a time, with the longest values that are copied.
+const SPLIT_BYTES_MAX: usize = 576 << 20;
 /// Limit for a request that is skipped. Four printable characters are a greater length, so text still ends a connection.
 const SKIPPED_BYTES_MAX: usize = 256 << 20;
 
@@ -146,6 +148,8 @@ pub(crate) struct ClientState {
     /// Maximum size of a `setWatches` request, and of another request that is skipped without closing its connection.
     pub(crate) watches_bytes_max: usize,
     pub(crate) skipped_bytes_max: usize,
+    /// Maximum number of bytes that a multiRead in portions copies. Its request has the limit of `setWatches`.
+    pub(crate) split_bytes_max: usize,
     pub(crate) oversized: Oversized,
     pub(crate) trace_mask: AtomicI64,
     pub(crate) words: WordTurns,
@@ -263,6 +267,9 @@ impl Shared {
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;
         let beyond_frames = |bytes: usize| bytes.max(frame_bytes_max.saturating_mul(4));
         let watches_bytes_max = memory.shares.buffer(beyond_frames(WATCHES_BYTES_MAX), 16);
+        let watches_bytes_max = watches_bytes_max.max(frame_bytes_max);
+        replica.announce_request_limit(watches_bytes_max);
+        let split_bytes_max = memory.shares.buffer(SPLIT_BYTES_MAX, 12);
         // An ensemble member starts out looking for a leader, and the four-letter words must show that state right
         // away.
         let role = match config.is_distributed() {
@@ -295,7 +302,8 @@ impl Shared {
                 sessions: AtomicU64::new(0),
                 local_sessions: AtomicU64::new(0),
                 frame_bytes_max,
-                watches_bytes_max: watches_bytes_max.max(frame_bytes_max),
+                watches_bytes_max,
+                split_bytes_max,
                 skipped_bytes_max: beyond_frames(SKIPPED_BYTES_MAX),
                 oversized: Oversized::default(),
                 trace_mask: AtomicI64::new(TRACE_MASK),

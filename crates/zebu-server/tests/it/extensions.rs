@@ -114,7 +114,7 @@ fn announcements_are_answered_and_never_stored() {
     assert_eq!(flags(&mut client), WITH_WRITES);
     for (name, text) in [
         ("/api_version", "2"),
-        ("/max_request_size", "1048575"),
+        ("/max_request_size", "67108864"),
         ("/availability_zone", "north"),
         ("", "/keeper"),
     ] {
@@ -375,4 +375,108 @@ fn recursive_delete_obeys_acls_fires_watches_and_frees_quota() {
     let usage = found(&mut client, &Op::Get("/zookeeper/quota/p/zookeeper_stats".into()));
     assert_eq!(usage.data, [b"count=1,bytes=2"]);
     assert_eq!(codes(&mut client, &new), [0]);
+}
+
+#[test]
+fn large_multi_reads_are_answered_in_portions_once_the_flags_were_read() {
+    let (running, mut client) = start_with(|config| config.limits.jute_max_buffer_bytes = 10_000);
+    plant(&mut client, numbered("/p", 9000));
+    client.create("/shared", &[7; 9000]);
+    let gets = |count| Vec::from_iter((0..count).map(|number| Op::Get(format!("/p/{number}"))));
+    // The first has too long a reply for one moment, and the second is above `jute.maxbuffer`.
+    let [short, long] = [490, 9001].map(|count| Op::MultiRead(gets(count)));
+    client.create("/copied", &[8; 7000]);
+    let copies = Op::MultiRead(vec![Op::Get("/copied".into()); 100]);
+    assert_eq!([codes(&mut client, &copies), codes(&mut client, &long)], [[-8]; 2]);
+    flags(&mut client);
+    assert_eq!(codes(&mut client, &copies), [0; 100]);
+    assert_eq!(codes(&mut client, &short), [0; 490]);
+
+    client.send_together(&[Op::set("/p/8999", b"new", -1), long.clone(), Op::delete("/p/0", -1)]);
+    let [_, reply, _] = [(); 3].map(|()| client.reply().unwrap());
+    let data = results(&long, &reply).unwrap().into_iter();
+    let data = data.map(|result| result.map(|mut found| found.data.remove(0)));
+    let expected = (0..8999).map(|number| Ok(format!("/p/{number}").into_bytes()));
+    assert!(data.eq(expected.chain([Ok(b"new".to_vec()), Err(-101)])));
+
+    let list = list_with_stat_and_data("/p", ALL);
+    let mixed = Op::MultiRead(vec![list.clone(), Op::Get("/shared".into()), list.clone(), list]);
+    let lengths = run(&mut client, &mixed)
+        .into_iter()
+        .map(|found| found.unwrap().data.len());
+    assert_eq!(Vec::from_iter(lengths), [8999, 1, 8999, 8999]);
+
+    let watched = Op::MultiRead([vec![Op::GetAndWatch("/p/1".into())], gets(9000)].concat());
+    assert_eq!(codes(&mut client, &watched), [-8]);
+    let mut other = Session::new(running.address, 60_000);
+    other.must(&Op::delete("/p/1", -1)).unwrap();
+    assert_eq!(events(&mut client), []);
+}
+
+#[test]
+fn reply_in_portions_has_a_bound_under_a_memory_limit() {
+    let (_running, mut client) = start_with(|config| config.memory_limit_bytes = Some(256 << 20));
+    flags(&mut client);
+    client.create("/a", &[7; 7000]);
+    let gets = |count| Op::MultiRead(vec![Op::Get("/a".into()); count]);
+    assert_eq!(codes(&mut client, &gets(4000)), [-8]);
+    // A refused request must give its memory back.
+    for _ in 0..3 {
+        assert_eq!(codes(&mut client, &gets(2000)), [0; 2000]);
+    }
+}
+
+#[test]
+fn refused_multi_has_a_result_unless_its_client_has_asked_for_the_flags() {
+    let oversized = Op::Multi(vec![Op::create("/a", vec![0; 2 << 20])]);
+    let reserved = Op::Multi(vec![Op::create(FLAGS, b"")]);
+    for (is_enabled, op) in [(false, &oversized), (true, &oversized), (true, &reserved)] {
+        let (_running, mut client) = start_with(|config| config.keeper_enabled = is_enabled);
+        let reply = client.ask(op);
+        assert_eq!((reply.err, &reply.body[9..13]), (-8, &(-8i32).to_be_bytes()[..]));
+        client.ask(&Op::Get(FLAGS.into()));
+        let reply = client.ask(op);
+        assert_eq!((reply.err, reply.body.len()), (-8, 0));
+    }
+}
+
+#[test]
+fn long_replies_to_clickhouse_are_no_incident() {
+    let (running, mut client) = start_with(|_| {});
+    client.create("/a", &vec![7; 600_000]);
+    let gets = Op::MultiRead(vec![Op::Get("/a".into()); 2]);
+    flags(&mut client);
+    let counters = || {
+        let all = running.word("mntr");
+        Vec::from_iter(
+            all.lines()
+                .filter(|line| line.contains("oversized_replies"))
+                .map(String::from),
+        )
+    };
+    let before = counters();
+    assert_eq!(codes(&mut client, &gets), [0; 2]);
+    client.ask(&Op::Ping);
+    assert_eq!(counters(), before);
+    let mut java = Session::new(running.address, 60_000);
+    java.ask(&gets);
+    java.ask(&Op::Ping);
+    assert_ne!(counters(), before);
+}
+
+#[test]
+fn nodes_that_were_stored_earlier_win_except_for_the_flags() {
+    let Running { address, server, dir } = start(|_| {});
+    plant(
+        &mut Session::new(address, 60_000),
+        ["/keeper", "/keeper/api_version", FLAGS],
+    );
+    drop(server);
+    let mut config = Config::for_test(dir.path());
+    config.keeper_enabled = true;
+    let server = zebu_server::Server::start(config).unwrap();
+    let mut client = Session::new(server.client_address(), 60_000);
+    let stored = found(&mut client, &Op::Get("/keeper/api_version".into()));
+    assert_eq!(stored.data, [b"/keeper/api_version"]);
+    assert_eq!(flags(&mut client), WITH_WRITES);
 }

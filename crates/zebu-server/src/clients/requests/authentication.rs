@@ -43,9 +43,13 @@ impl Requests {
 
 /// Queues the reply to a request that concerns the connection itself, such as an auth or SASL request.
 fn reply(shared: &Shared, conn: &Conn, header: ReplyHeader, body: impl FnOnce(&mut Rope)) {
+    send(shared, conn, |out| out.reply(header, body));
+}
+
+fn send(shared: &Shared, conn: &Conn, encode: impl FnOnce(&mut Rope)) {
     shared.stats.sent.add(1);
     let mut queue = conn.outbox.lock();
-    queue.rope.reply(header, body);
+    encode(&mut queue.rope);
     queue.stats.sent += 1;
 }
 
@@ -57,13 +61,11 @@ impl Turn<'_> {
     }
 
     /// Refuses a request and closes the connection.
-    pub(super) fn refuse(&self, xid: Xid, error: ErrorCode) {
-        reply(
-            self.shared,
-            self.conn,
-            ReplyHeader::error(xid, Zxid::ZERO, error),
-            |_| {},
-        );
+    pub(super) fn refuse(&self, frame: &RequestFrame<'_>, error: ErrorCode) {
+        let header = ReplyHeader::error(frame.xid, Zxid::ZERO, error);
+        send(self.shared, self.conn, |out| {
+            zebu_node::encode_refusal(self.conn, frame.op, header, out)
+        });
         self.conn.close(Close::AfterOutput);
     }
 
@@ -115,7 +117,7 @@ impl Turn<'_> {
             self.log_refusal(
                 "the client sent an auth packet with an invalid value, a disabled or unknown scheme, or the scheme x509 without a certificate",
             );
-            self.refuse(frame.xid, ErrorCode::AuthFailed);
+            self.refuse(frame, ErrorCode::AuthFailed);
             return (used, Flow::Wait);
         }
         self.ids = self.conn.ids();

@@ -9,8 +9,8 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use zebu_client::subtree::SIZE_PROBE_PATH;
-use zebu_node::encode_multi_error;
-use zebu_proto::client::{LostWatches, MultiHeader, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head};
+use zebu_node::{Replica, encode_refusal};
+use zebu_proto::client::{LostWatches, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head};
 use zebu_proto::jute::Reader;
 use zebu_proto::{ErrorCode, OpCode};
 use zebu_tree::Tree;
@@ -38,7 +38,7 @@ pub(super) struct Skipped {
 
 impl Turn<'_> {
     /// Handles the frame at the start of `bytes`, whose length `len` is not that of an ordinary request. Continues with a
-    /// long `setWatches` request that is complete and checked.
+    /// long `setWatches` request that is complete and checked, or with a complete long multiRead of ClickHouse.
     #[cold]
     pub(super) fn unusual_length<'b>(&mut self, bytes: &'b [u8], len: i32) -> ControlFlow<Handled, RequestFrame<'b>> {
         self.submit();
@@ -80,10 +80,19 @@ impl Turn<'_> {
         if op.sets_watches() {
             return self.long_watches(op, bytes, size);
         }
+        let is_split = Replica::may_split(self.conn, header.op);
+        if is_split && size <= clients.watches_bytes_max {
+            return self.await_long(bytes, size);
+        }
         if head.len() < size.min(HEAD_BYTES) {
             return Break((0, Flow::Read));
         }
-        report(Excess::Skipped, clients.frame_bytes_max);
+        let limit = if is_split {
+            clients.watches_bytes_max
+        } else {
+            clients.frame_bytes_max
+        };
+        report(Excess::Skipped, limit);
         self.state.skipped = Some(Box::new(Skipped {
             header,
             bytes: size,
@@ -103,16 +112,22 @@ impl Turn<'_> {
         (0, Flow::Closed)
     }
 
-    /// Awaits a long `setWatches` request, and checks it in portions, without the lock of the tree.
-    fn long_watches<'b>(&mut self, op: OpCode, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
+    /// Continues with a request above `jute.maxbuffer` once it has arrived.
+    fn await_long<'b>(&self, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
         if !self.admit_size(size) {
             return Break((0, Flow::Closed));
         }
         // The client's pings wait behind this request.
         self.handle.touch(self.now);
-        let Ok(Some(frame)) = RequestFrame::first(bytes, size) else {
-            return Break((0, Flow::Read));
-        };
+        match RequestFrame::first(bytes, size) {
+            Ok(Some(frame)) => Continue(frame),
+            _ => Break((0, Flow::Read)),
+        }
+    }
+
+    /// Awaits a long `setWatches` request, and checks it in portions, without the lock of the tree.
+    fn long_watches<'b>(&mut self, op: OpCode, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
+        let frame = self.await_long(bytes, size)?;
         if self.state.watch_position().is_checked() {
             return Continue(frame);
         }
@@ -155,16 +170,8 @@ impl Turn<'_> {
         };
         let (zxid, error) = (held.replica.tree().last_zxid(), ErrorCode::BadArguments);
         self.count_refusal(&mut held.queue, header, bytes, zxid, 0);
-        held.queue
-            .rope
-            .reply(ReplyHeader::error(header.xid, zxid, error), |out| {
-                // The C client's `zoo_multi` reads results even after an error. It aborts without any, and reports success
-                // if none has failed. Source: `process_sync_completion`.
-                if header.op == OpCode::Multi.code() {
-                    encode_multi_error(error.code(), out);
-                    MultiHeader::END.encode(out);
-                }
-            });
+        let reply = ReplyHeader::error(header.xid, zxid, error);
+        encode_refusal(self.conn, header.op, reply, &mut held.queue.rope);
         self.state.skipped = None;
         Flow::Read
     }

@@ -1,6 +1,6 @@
 //! Handles requests that were held back for a long time because the server had too many requests in flight.
 
-use zebu_node::Answered;
+use zebu_node::{Answered, encode_refusal};
 use zebu_proto::client::{ReplyHeader, RequestFrame, RequestHeader};
 use zebu_proto::{ErrorCode, OpCode, Zxid};
 
@@ -58,14 +58,14 @@ impl Turn<'_> {
             return (0, Flow::Wait);
         }
         self.state.next_watch = None;
+        self.state.forget_own_read();
         self.shared.stats.requests.throttled.add(1);
         let zxid = self.shared.replica.read().tree().last_zxid();
         let (xid, op) = (frame.xid, frame.op);
         let mut queue = self.conn.outbox.lock();
         self.count_refusal(&mut queue, RequestHeader { xid, op }, frame.bytes(), zxid, waited_ms);
-        queue
-            .rope
-            .reply(ReplyHeader::error(xid, zxid, ErrorCode::ThrottledOp), |_| {});
+        let header = ReplyHeader::error(xid, zxid, ErrorCode::ThrottledOp);
+        encode_refusal(self.conn, op, header, &mut queue.rope);
         (frame.whole.len(), Flow::Read)
     }
 

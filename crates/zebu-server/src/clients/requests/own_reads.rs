@@ -1,0 +1,93 @@
+//! Continues the reads of ClickHouse Keeper's protocol that take several holds of the lock.
+
+use std::time::Instant;
+
+use zebu_node::{Reader, Replica, Rope, SplitRefusal};
+use zebu_proto::client::RequestFrame;
+
+use super::{LOG_TARGET, Turn};
+use crate::connection::conn::ConnHandle;
+use crate::state::long_lists::{OwnRead, Progress};
+use crate::state::shared::Shared;
+
+impl Turn<'_> {
+    /// Reads the next portion of `frame`, and returns whether its reply has been appended to `out`.
+    pub(super) fn continue_own_read(&mut self, replica: &Replica, frame: &RequestFrame<'_>, out: &mut Rope) -> bool {
+        let (shared, clients) = (self.shared, &self.shared.clients);
+        let RequestFrame { xid, op, body, .. } = *frame;
+        let reader = Reader {
+            conn: self.conn,
+            session: self.session,
+            ids: &self.ids,
+        };
+        let may_split = Replica::may_split(self.conn, op);
+        let generation = shared.replica.tree_generation();
+        let begun = self.state.own_read.take().filter(|own| own.generation == generation);
+        let mut own = match begun {
+            Some(own) => own,
+            None => {
+                let is_short = frame.bytes() <= clients.frame_bytes_max;
+                let has_long_lists = is_short && (!may_split || replica.needs_portions(op, body));
+                let fits = is_short && !has_long_lists && !self.state.is_too_large_for_one_moment;
+                if fits && replica.read_unsplit(&shared.watches, &reader, xid, body, out) {
+                    return true;
+                }
+                let Some(own) = clients.long_lists.begin_own(generation, has_long_lists) else {
+                    self.state.is_too_large_for_one_moment = !has_long_lists;
+                    self.has_continued_read = true;
+                    return false;
+                };
+                own
+            }
+        };
+        self.state.is_too_large_for_one_moment = false;
+        let OwnRead { progress, counted, .. } = &mut *own;
+        let is_answered = match progress {
+            Progress::Lists(lists) => {
+                let outcome = replica.read_in_portions(&shared.watches, &reader, xid, op, body, lists, out);
+                outcome.unwrap_or_else(|| {
+                    *progress = Progress::split();
+                    false
+                })
+            }
+            Progress::Split(read) => {
+                let outcome = replica.read_split(&reader, xid, body, read, clients.split_bytes_max, out);
+                let is_answered = outcome.unwrap_or_else(|why| {
+                    log_refusal(shared, self.conn, why);
+                    true
+                });
+                *counted = None;
+                if !is_answered && !clients.limits.may_keep(read.bytes()) {
+                    // Begin again later. Two requests that waited with their results could wait for each other.
+                    self.state.waits_for_room = Some(read.bytes().try_into().unwrap_or(u32::MAX));
+                    return false;
+                }
+                *counted = Some(clients.limits.count_unfinished(read.bytes()));
+                is_answered
+            }
+        };
+        if !is_answered {
+            (self.state.own_read, self.has_continued_read) = (Some(own), true);
+        }
+        is_answered
+    }
+}
+
+#[cold]
+fn log_refusal(shared: &Shared, conn: &ConnHandle, why: SplitRefusal) {
+    let event = match why {
+        SplitRefusal::Malformed => return,
+        SplitRefusal::Watch => {
+            "multiRead refused: it sets watches, and is too large to be read at one moment; read fewer nodes at a time, or raise jute.maxbuffer"
+        }
+        SplitRefusal::TooLong => {
+            "multiRead refused: its reply would be too long; read fewer nodes at a time (in ClickHouse, lower max_block_size), or raise the memory limit if there is one"
+        }
+    };
+    let (peer, limit) = (conn.peer, shared.clients.split_bytes_max);
+    if shared.clients.faults.remember(peer.ip(), event, Instant::now()) {
+        tracing::warn!(target: LOG_TARGET, %peer, limit, "{event}; repetitions are logged at level debug");
+    } else {
+        tracing::debug!(target: LOG_TARGET, %peer, limit, "{event}");
+    }
+}
