@@ -5,10 +5,12 @@ use std::time::Instant;
 use zebu_node::{Reader, Replica, Rope, SplitRefusal};
 use zebu_proto::client::RequestFrame;
 
-use super::{LOG_TARGET, Turn};
+use super::Turn;
 use crate::connection::conn::ConnHandle;
 use crate::state::long_lists::{OwnRead, Progress};
 use crate::state::shared::Shared;
+
+const LOG_TARGET: &str = "zebu_server::requests";
 
 impl Turn<'_> {
     /// Reads the next portion of `frame`, and returns whether its reply has been appended to `out`.
