@@ -95,7 +95,9 @@ def main() -> None:
     house.ask("CREATE DATABASE work ENGINE = Atomic")
     house.ask("USE work")
     figures = keeper_map(house, folder.name, "use_compression" in switches)
-    large_keeper_maps(house, folder.name)
+    # This takes seconds, so only the handshake with all switches does it.
+    if "pass_opentelemetry_tracing_context" in switches:
+        large_keeper_maps(house, folder.name)
     transactions(house)
     for mode in ["ordered", "unordered"]:
         queue(house, folder.name, bucket, mode)
