@@ -414,7 +414,7 @@ pub(super) static KEYS: &[Key] = &[
             },
         },
     )
-    .about("four-letter words that the server answers"),
+    .about("four-letter words that the server answers; apiv, ftfl and lgif need keeper.enable"),
     flag("readonlymode.enabled", Bare, |d, on| d.config.read_only_mode = on)
         .about("true: a server without a quorum serves reads"),
     flag("keeper.enable", Prefixed, |d, on| d.config.keeper_enabled = on)

@@ -75,6 +75,10 @@ fn default_of(key: &Key, defaults: &Config) -> String {
     }
     let listed = DEFAULTS_OF_JAVA.iter().filter(|default| default.key == key.name);
     texts.extend(listed.map(|default| default.zebu.to_owned()));
+    if key.name == "4lw.commands.whitelist" {
+        // Keeper's words are allowed too, but are no part of the comparison with Java.
+        texts = texts.iter().map(|text| format!("{text},apiv,ftfl,lgif")).collect();
+    }
     let has_no_effect = |text: &&String| {
         let is_text = !text.is_empty() && !["none", "[]"].contains(&text.to_lowercase().as_str());
         let line = format!("{MINIMUM}{}={text}", key.name.replace(".N", ".1"));
