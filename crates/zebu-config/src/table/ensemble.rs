@@ -7,7 +7,7 @@ use zebu_proto::quorum::Role;
 
 use super::Meaning::Membership;
 use super::PropertyName::{Bare, FileOnly, Prefixed, PrefixedOrBare, Stronger};
-use super::{Key, flag, not_yet_but, nothing, row, used};
+use super::{Key, flag, not_yet_but, nothing, row, switch, used};
 use crate::model::sections::{self, PeerConnections};
 use crate::table::value::{INT_MAX, Set};
 
@@ -337,7 +337,7 @@ pub(super) static KEYS: &[Key] = &[
         },
     )
     .about("how long a server that knows no leader keeps the connections of its clients, beyond the time for which Java would; 0 closes them at once; exists only in zebu"),
-    flag("linearizableReads", Prefixed, |d, on| d.config.linearizable_reads = on)
+    switch("linearizableReads", |d, on| d.config.linearizable_reads = on)
         .about("true: each read on this server sees every write that was acknowledged before it began; exists only in zebu"),
     used(
         "setAsideData",

@@ -245,7 +245,7 @@ const fn flag(name: &'static str, property: PropertyName, set: fn(&mut Draft, bo
     used(name, property, Set::Flag(set))
 }
 
-/// Defines a configuration key that turns a security feature on or off. Any value other than `true` or `false` is an
+/// Defines a configuration key that turns a protection on or off. Any value other than `true` or `false` is an
 /// error. This is stricter than Java ZooKeeper, where a typo silently disables the feature.
 const fn switch(name: &'static str, set: fn(&mut Draft, bool)) -> Key {
     used(name, PropertyName::Prefixed, Set::Switch(set))

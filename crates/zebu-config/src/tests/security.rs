@@ -315,6 +315,7 @@ fn switch_for_a_protection_must_be_true_or_false() {
         "sessionRequireClientSASLAuth",
         "sslQuorum",
         "quorum.auth.enableSasl",
+        "linearizableReads",
     ] {
         for value in ["yes", "1", "", "true # on"] {
             let refused = read(&format!("{key}={value}")).unwrap_err();

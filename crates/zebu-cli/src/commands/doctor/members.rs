@@ -33,6 +33,8 @@ const OWN_SETTINGS: [&str; 12] = [
 
 /// The most important of the settings that only zebu servers report.
 const FRAME_LIMIT: &str = "jute.maxbuffer";
+/// Features that Java servers and earlier releases lack, whatever their `zoo.cfg` says.
+const FEATURES: [&str; 2] = ["keeper.enable", "linearizableReads"];
 /// Maximum number of these settings that are taken from one server.
 const MORE_SETTINGS_MAX: usize = 100;
 
@@ -194,13 +196,29 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
             }
         }
     }
+    for key in FEATURES {
+        let Some(by_value) = values.get_mut(key).filter(|by_value| by_value.contains_key("true")) else {
+            continue;
+        };
+        let is_silent = |one: &&Seen| {
+            one.configured
+                .as_ref()
+                .is_ok_and(|conf| !conf.settings.contains_key(key))
+        };
+        for one in seen.iter().filter(is_silent) {
+            by_value.entry("unknown").or_default().push(one.server.to_string());
+        }
+    }
     let is_checked = seen.iter().filter(|one| one.configured.is_ok()).count() > 1;
     let differing: Vec<_> = values.iter().filter(|(_, by_value)| by_value.len() > 1).collect();
     for (key, by_value) in &differing {
         findings.warning(
             "settings",
             format!("{key} differs: {}", by_whom(by_value)),
-            "members with different limits behave differently after each election; use the same value in each zoo.cfg",
+            match FEATURES.contains(key) {
+                true => "set it in each zoo.cfg; Java servers and earlier zebu releases lack it, so keep clients that need it away from them",
+                false => "members with different limits behave differently after each election; use the same value in each zoo.cfg",
+            },
         );
     }
     let tells_all = |one: &&Seen| {
@@ -497,6 +515,21 @@ mod tests {
             facts,
             ["jute.maxbuffer and other settings were not compared for java:1"]
         );
+    }
+
+    #[test]
+    fn member_that_lacks_a_feature_of_the_others_is_named() {
+        let new = "linearizableReads=true\nkeeper.enable=false\n";
+        let seen = [("new", new), ("old", "")].map(|(host, more)| Seen {
+            configured: words::conf(&format!(
+                "tickTime=1\nclientPort=1\nserverId=0\njute.maxbuffer=1\n{more}"
+            )),
+            ..Seen::new(&Server::new(host, 1), words::srvr(SRVR))
+        });
+        let mut findings = Findings::default();
+        drift(&seen, &mut findings);
+        let facts: Vec<_> = findings.0.iter().map(|finding| &finding.fact).collect();
+        assert_eq!(facts, ["linearizableReads differs: true at new:1; unknown at old:1"]);
     }
 
     #[test]

@@ -219,6 +219,7 @@ fn settings(config: &Config) -> Value {
         "extendedTypesEnabled": config.znodes.extended_types,
         "holdClientsMs": or_default(config.hold_clients_ms),
         "jute.maxbuffer": config.limits.jute_max_buffer_bytes,
+        "keeper.enable": config.keeper_enabled,
         "linearizableReads": config.linearizable_reads,
         "localSessionsEnabled": config.sessions.local,
         "localSessionsUpgradingEnabled": config.sessions.local_upgrading,
