@@ -23,6 +23,7 @@ extern crate alloc;
 
 mod asked;
 mod batches;
+mod confirming;
 mod contact;
 mod early_clients;
 mod fault;

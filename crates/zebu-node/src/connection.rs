@@ -24,6 +24,37 @@ pub trait Connection: Clone {
 
     /// Returns the connection's session, or [`SessionId::NONE`] until the handshake is complete.
     fn session(&self) -> SessionId;
+
+    /// Records that the client has read which of ClickHouse Keeper's extensions it may use. A host that enables them must
+    /// implement this and [`Connection::keeper_offer`].
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        let _ = offer;
+    }
+
+    /// Returns the greatest offer that was recorded.
+    fn keeper_offer(&self) -> KeeperOffer {
+        KeeperOffer::Nothing
+    }
+
+    /// Records that the client has asked for Keeper's feature flags, whether or not there are any.
+    fn note_keeper_client(&self) {}
+
+    /// Returns whether the client may need results in an error reply to a multi. See [`encode_refusal`](crate::encode_refusal).
+    fn reads_results_after_error(&self) -> bool {
+        false
+    }
+}
+
+/// How much of ClickHouse Keeper's protocol a server offers, or has offered on a connection.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum KeeperOffer {
+    /// No extension.
+    #[default]
+    Nothing,
+    /// The reads, which work under any leader.
+    Reads,
+    /// The reads and the writes.
+    Writes,
 }
 
 /// When to close a connection.
@@ -91,7 +122,7 @@ pub trait Outputs<C> {
     }
 
     /// Ends the wait that began with [`Outputs::begin_catch_up`]. All writes that the client sent before it reconnected
-    /// have now taken effect.
+    /// have now taken effect. Also ends the wait of [`ClientRequests::confirms_reads`](crate::ClientRequests::confirms_reads).
     fn caught_up(&mut self, conn: &C) {
         let _ = conn;
     }

@@ -165,6 +165,8 @@ pub enum Bug {
     LostMoveForgotten,
     /// A held connection writes although its previous leader has not recorded moves.
     UnrecordedMovesIgnored,
+    /// A connection that was offered Keeper's writes outlives the last leader that carries them out.
+    KeeperOfferKept,
     /// A leader says that a leader which it knows nothing of has recorded moves.
     MissedLeaderVouchedFor,
     /// A leader answers handshakes after a pause, before it knows that it still leads.
@@ -243,6 +245,10 @@ pub enum Bug {
     TreeRepairedInVain,
     /// Two trees that differ from the digests of the history outvote the one that has them.
     DoubtedTreesOutvote,
+    /// Linearizable reads rely on the sync of a Java leader, which asks no quorum.
+    JavaSyncTrusted,
+    /// Linearizable reads join a confirmation that began before they arrived.
+    EarlierConfirmationShared,
 }
 
 impl Bug {
@@ -279,6 +285,7 @@ impl Bug {
             Self::ProposedWriteRepeated => Some(Fault::InHold(HoldFault::RepeatsProposed)),
             Self::LostMoveForgotten => Some(Fault::InHold(HoldFault::ForgetsLostMove)),
             Self::UnrecordedMovesIgnored => Some(Fault::InHold(HoldFault::TrustsAnyLeader)),
+            Self::KeeperOfferKept => Some(Fault::InHold(HoldFault::KeepsKeeperOffer)),
             Self::MissedLeaderVouchedFor => Some(Fault::VouchesForEarlierLeaders),
             Self::WokenLeaderAdmits => Some(Fault::TrustsOwnLeadership),
             Self::LeaderLeftAlone => Some(Fault::LeavesAlone),
@@ -298,6 +305,8 @@ impl Bug {
             Self::WrongLeaderStays => Some(Fault::LeadsWithWrongTree),
             Self::DoubtedTreesOutvote => Some(Fault::CountsDoubtedTrees),
             Self::TreeRepairedInVain => Some(Fault::RepairsInVain),
+            Self::JavaSyncTrusted => Some(Fault::TrustsAnySync),
+            Self::EarlierConfirmationShared => Some(Fault::SharesEarlierConfirmation),
             _ => None,
         }
     }
@@ -337,7 +346,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 104] = [
+    pub const ALL: [Self; 107] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -403,6 +412,7 @@ impl Bug {
         Self::ProposedWriteRepeated,
         Self::LostMoveForgotten,
         Self::UnrecordedMovesIgnored,
+        Self::KeeperOfferKept,
         Self::MissedLeaderVouchedFor,
         Self::WokenLeaderAdmits,
         Self::LeaderLeftAlone,
@@ -442,5 +452,7 @@ impl Bug {
         Self::WrongLeaderStays,
         Self::TreeRepairedInVain,
         Self::DoubtedTreesOutvote,
+        Self::JavaSyncTrusted,
+        Self::EarlierConfirmationShared,
     ];
 }

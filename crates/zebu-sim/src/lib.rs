@@ -35,6 +35,8 @@
 //!   ended.
 //! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
 //! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
+//! * I19: ClickHouse Keeper's operations work on each connection that was offered them, with the results of a plain model.
+//! * I20: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -101,6 +103,10 @@ pub struct Plan {
     /// Whether busy clients send one write at a time, over a network that is faster than the disks. Batches then wait for
     /// these clients.
     pub has_prompt_clients: bool,
+    /// Whether most servers start with `keeper.enable`, and clients use the extensions that they are offered.
+    pub has_keeper: bool,
+    /// `linearizableReads`, on all servers but those of Java. Java leaders then answer syncs without asking a quorum.
+    pub has_linearizable_reads: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -137,7 +143,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 38] = [
+    pub const ALL: [(&str, Self); 46] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -395,6 +401,36 @@ impl Plan {
                 ..Self::GATHERING
             },
         ),
+        ("linearizable", Self::LINEARIZABLE),
+        (
+            "linearizable-held",
+            Self {
+                has_linearizable_reads: true,
+                has_keeper: true,
+                has_queues: true,
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                ..Self::HELD
+            },
+        ),
+        (
+            "linearizable-changing",
+            Self {
+                strangers: 2,
+                change_ms_max: Some(1500),
+                ..Self::LINEARIZABLE
+            },
+        ),
+        (
+            "linearizable-mixed",
+            Self {
+                is_mixed: true,
+                observers: 2,
+                has_observer_masters: true,
+                ..Self::LINEARIZABLE
+            },
+        ),
         ("damaged", Self::DAMAGED),
         (
             "damaged-of-five",
@@ -409,6 +445,36 @@ impl Plan {
             Self {
                 is_mixed: true,
                 ..Self::DAMAGED
+            },
+        ),
+        ("keeper", Self::KEEPER),
+        (
+            "keeper-mixed",
+            Self {
+                is_mixed: true,
+                observers: 1,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-with-observers",
+            Self {
+                observers: 2,
+                has_observer_masters: true,
+                has_local_sessions: true,
+                has_queues: true,
+                ..Self::KEEPER
+            },
+        ),
+        (
+            "keeper-low-disks",
+            Self {
+                has_keeper: true,
+                is_read_only: true,
+                low_disk_ms_max: Some(3000),
+                faulty_ms: 15_000,
+                fault_ms_max: 5000,
+                ..Self::DEFAULT
             },
         ),
         ("lasting", Self::LASTING),
@@ -454,6 +520,22 @@ impl Plan {
         ..Self::WRITING
     };
 
+    const KEEPER: Self = Self {
+        has_keeper: true,
+        request_ms_max: 25,
+        ..Self::HELD
+    };
+
+    const LINEARIZABLE: Self = Self {
+        has_linearizable_reads: true,
+        observers: 1,
+        clients: 8,
+        faulty_ms: 12_000,
+        fault_ms_max: 1500,
+        request_ms_max: 25,
+        ..Self::DEFAULT
+    };
+
     const DAMAGED: Self = Self {
         has_damage: true,
         clients: 3,
@@ -492,6 +574,8 @@ impl Plan {
         has_leader_changes: false,
         has_busy_clients: false,
         has_prompt_clients: false,
+        has_keeper: false,
+        has_linearizable_reads: false,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -524,6 +608,8 @@ pub struct Report {
     pub acknowledged: u64,
     /// Number of reads that followed a `sync`.
     pub synced_reads: u64,
+    /// Number of reads that servers with `linearizableReads` have answered.
+    pub linearizable_reads: u64,
     /// Number of synchronizations in which a learner received only its missing transactions.
     pub diffs: u64,
     /// Number of synchronizations for which the leader had to read older transactions from its log on disk. These
@@ -572,6 +658,10 @@ pub struct Report {
     pub open_batches: u64,
     /// Number of steps that left events of clients in the queue.
     pub portions: u64,
+    /// Replies to ClickHouse Keeper's operations that were compared with the model.
+    pub keeper_replies: u64,
+    /// Recursive deletes among them that removed more than one node.
+    pub subtrees_removed: u64,
     /// Watch events.
     pub events: u64,
     /// Time from when the faults stopped until all servers were serving clients, in virtual milliseconds.
@@ -592,6 +682,7 @@ impl Report {
         self.committed += other.committed;
         self.acknowledged += other.acknowledged;
         self.synced_reads += other.synced_reads;
+        self.linearizable_reads += other.linearizable_reads;
         self.diffs += other.diffs;
         self.log_reads += other.log_reads;
         self.truncations += other.truncations;
@@ -615,6 +706,8 @@ impl Report {
         self.shortcuts += other.shortcuts;
         self.open_batches += other.open_batches;
         self.portions += other.portions;
+        self.keeper_replies += other.keeper_replies;
+        self.subtrees_removed += other.subtrees_removed;
         self.events += other.events;
         self.recovery_ms = self.recovery_ms.max(other.recovery_ms);
         self.handover_ms = self.handover_ms.max(other.handover_ms);

@@ -92,6 +92,14 @@ fn invariants_hold_with_damaged_files() {
 }
 
 #[test]
+fn keepers_operations_agree_with_the_model_under_changing_leaders() {
+    for plan in ["keeper", "keeper-mixed", "keeper-with-observers", "keeper-low-disks"] {
+        let total = campaign(plan, 10);
+        assert!(total.keeper_replies > 100 && total.subtrees_removed > 10, "{total:?}");
+    }
+}
+
+#[test]
 fn invariants_hold_with_local_sessions() {
     campaign("local-sessions", 30);
 }
@@ -182,6 +190,19 @@ fn writes_in_flight_outlive_changes_of_leader() {
     for (name, seeds) in [("writing", 200), ("writing-with-observers", 80), ("writing-mixed", 80)] {
         let total = campaign(name, seeds);
         assert!(total.repeated > seeds, "{total:?}");
+    }
+}
+
+#[test]
+fn linearizable_reads_are_never_stale() {
+    for name in [
+        "linearizable",
+        "linearizable-held",
+        "linearizable-changing",
+        "linearizable-mixed",
+    ] {
+        let total = campaign(name, 10);
+        assert!(total.linearizable_reads > 200, "{total:?}");
     }
 }
 
@@ -283,7 +304,8 @@ fn are_found(bugs: &[(Bug, &str, u64)]) {
 }
 
 /// Faults that are found within a few seeds.
-const SOON: [(Bug, &str, u64); 51] = [
+const SOON: [(Bug, &str, u64); 52] = [
+    (Bug::KeeperOfferKept, "keeper", 20),
     (Bug::AckBeforeFlush, "three", 20),
     (Bug::EpochNotSaved, "three", 20),
     (Bug::HistoryAckedBeforeDurable, "three", 40),
@@ -435,6 +457,8 @@ fn every_injectable_bug_is_covered() {
         Bug::WrongLeaderStays,
         Bug::TreeRepairedInVain,
         Bug::DoubtedTreesOutvote,
+        Bug::JavaSyncTrusted,
+        Bug::EarlierConfirmationShared,
     ];
     assert_eq!(others, in_scenarios);
 }

@@ -109,11 +109,14 @@ macro_rules! replays {
 replays! {
     access
     certificate_chain
+    compressed_block
     config
+    dialect
     election_message
     epoch_files
     handshake
     jaas_file
+    keeper
     kerberos
     key_store
     log_file

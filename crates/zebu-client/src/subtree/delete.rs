@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::iter;
 
+use zebu_proto::client::keeper::{FEATURE_FLAGS, Feature, Features, KeeperWrite, KeeperWriteKind};
 use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
 use zebu_proto::{ErrorCode, Stat, path};
 
@@ -37,6 +38,46 @@ pub fn remove(client: &Client, root: &str, version: i32, deleted: &mut u64) -> R
     }
 }
 
+/// Deletes a subtree of at most `nodes_max` nodes in one transaction, if the server offers ClickHouse Keeper's recursive
+/// delete. Returns the number of nodes that the subtree had just before.
+///
+/// Returns `None` if nothing was deleted, for whatever reason. Plain deletes may then still succeed, or name the node at
+/// fault.
+///
+/// # Errors
+/// If the connection is lost during the delete, so that its outcome is unknown.
+pub fn remove_at_once(client: &Client, root: &str, version: i32, nodes_max: u32) -> Result<Option<u32>, ClientError> {
+    // A server without the extensions takes a getData of the flags for the wish to use them, and logs a hint.
+    let flags = client
+        .exists(FEATURE_FLAGS, false)
+        .ok()
+        .flatten()
+        .and_then(|_| client.data(FEATURE_FLAGS, false).ok()?.0);
+    if !Features::from_bytes(&flags.unwrap_or_default()).has(Feature::RemoveRecursive) {
+        return Ok(None);
+    }
+    let below = client
+        .all_children_number(root)
+        .ok()
+        .and_then(|count| u32::try_from(count).ok());
+    let Some(nodes) = below.map(|below| below + 1).filter(|nodes| *nodes <= nodes_max) else {
+        return Ok(None);
+    };
+    let (path, kind) = (root.into(), KeeperWriteKind::RemoveRecursive { nodes_max: nodes });
+    // Inside a multi, a server that lacks the operation after all refuses it without closing the connection.
+    match client.multi(vec![
+        MultiOp::Check {
+            path: root.into(),
+            version,
+        },
+        MultiOp::Keeper(KeeperWrite { path, kind }),
+    ]) {
+        Ok(()) => Ok(Some(nodes)),
+        Err((_, ClientError::Refused(_))) => Ok(None),
+        Err((_, error)) => Err(error),
+    }
+}
+
 fn remove_once(client: &Client, root: &str, version: i32, deleted: &mut u64) -> Result<(), SubtreeError> {
     let mut paths = Vec::new();
     for entry in Walk::new(client, root, Reads::default()) {
@@ -45,6 +86,12 @@ fn remove_once(client: &Client, root: &str, version: i32, deleted: &mut u64) -> 
             return Err(SubtreeError::Read(entry.path, ClientError::Refused(ErrorCode::NoAuth)));
         }
         paths.push(entry.path);
+    }
+    // This comes after the walk, because the server would also delete nodes that the client may not read.
+    let at_once = remove_at_once(client, root, version, u32::MAX);
+    if let Some(nodes) = at_once.map_err(|error| SubtreeError::Write(root.to_owned(), error))? {
+        *deleted += u64::from(nodes);
+        return Ok(());
     }
     paths.reverse();
     let mut rest = paths.as_slice();
@@ -74,16 +121,22 @@ pub enum Fate {
     HasChildren,
     /// The server does not allow the delete.
     Refused(ErrorCode),
+    /// The server does not allow the create that would show whether the node has been replaced.
+    Unproven(ErrorCode),
 }
 
 /// Deletes the nodes that are still as their Stat says, children first, and reports the fate of each. The means are
 /// those of a [move](relocate), but each node has a transaction of its own, so that one change spares only one node.
+/// With `is_forced`, a node is also deleted where those means are not allowed. `is_stopped` is asked whenever no
+/// node is pinned.
 ///
 /// # Errors
 /// If the session fails.
 pub fn prune(
     client: &Client,
     nodes: Vec<(String, Stat)>,
+    is_forced: bool,
+    is_stopped: &dyn Fn() -> bool,
     report: &mut dyn FnMut(&str, Fate),
 ) -> Result<(), ClientError> {
     let mut nodes = Vec::from_iter(nodes.into_iter().map(|(path, stat)| Original { path, stat }));
@@ -91,17 +144,20 @@ pub fn prune(
     nodes.sort_by_cached_key(|node| std::cmp::Reverse(depth(node)));
     let mut pruning = Pruning {
         client,
+        is_forced,
         report,
         own_creates: HashMap::new(),
     };
     let levels = nodes.chunk_by(|a, b| depth(a) == depth(b));
     levels
         .flat_map(|level| level.chunks(PINNED_MAX))
+        .take_while(|_| !is_stopped())
         .try_for_each(|part| pruning.delete(part))
 }
 
 struct Pruning<'a> {
     client: &'a Client,
+    is_forced: bool,
     report: &'a mut dyn FnMut(&str, Fate),
     /// How many children this client has created below each parent, to prove its counter.
     own_creates: HashMap<String, u32>,
@@ -168,7 +224,7 @@ impl Pruning<'_> {
     }
 
     /// Deletes a node that is ephemeral, or whose ACL or quota forbids a pin. Replacing the node raises the counter of
-    /// its parent, so the transaction proves that counter, where that is permitted.
+    /// its parent, so the transaction proves that counter.
     fn delete_unpinned(&mut self, node: &Original) -> Result<Fate, ClientError> {
         let parent = path::event_parent(&node.path);
         let mut may_prove = true;
@@ -176,6 +232,9 @@ impl Pruning<'_> {
             let stats = self.stats([parent, &node.path].into_iter())?;
             if let Err(fate) = judge(node, stats[1], 0) {
                 return Ok(fate);
+            }
+            if let (Err(code), false) = (stats[0], self.is_forced) {
+                return Ok(Fate::Unproven(code));
             }
             let proof = stats[0].ok().filter(|_| may_prove).map(|stat| {
                 let path = parent.to_owned();
@@ -189,7 +248,10 @@ impl Pruning<'_> {
                 }
                 Err((_, error)) if error.may_pass() => self.client.catch_up()?,
                 Err((_, ClientError::Refused(ErrorCode::NoNode))) => {}
-                Err((None | Some(0 | 1), ClientError::Refused(_))) if proves => may_prove = false,
+                Err((None | Some(0), ClientError::Refused(code))) if proves && !self.is_forced => {
+                    return Ok(Fate::Unproven(code));
+                }
+                Err((None | Some(0), ClientError::Refused(_))) if proves => may_prove = false,
                 Err((_, error)) => return fate_after(error),
             }
         }

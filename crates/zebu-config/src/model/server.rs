@@ -68,6 +68,10 @@ pub struct Config {
     pub metrics: Metrics,
     /// Whether a server that cannot reach a quorum still serves reads (`readonlymode.enabled`).
     pub read_only_mode: bool,
+    /// Whether the server offers the extensions of ClickHouse Keeper's protocol (`keeper.enable`).
+    pub keeper_enabled: bool,
+    /// The zone that the server names to clients of that protocol (`keeper.availabilityZone`).
+    pub keeper_availability_zone: Option<String>,
     /// The server's log.
     pub log: Log,
     /// Time after which a write or a sync is logged as slow, in milliseconds (`request.warningthresholdms`); `None` if
@@ -86,6 +90,9 @@ pub struct Config {
     /// How long a member without a leader keeps the connections of its clients, in milliseconds (`holdClientsMs`).
     /// `None` for the default; 0 closes them at once.
     pub hold_clients_ms: Option<u64>,
+    /// Whether each read sees every write that was acknowledged before it began (`linearizableReads`). Overrides
+    /// `read_only_mode`.
+    pub linearizable_reads: bool,
     /// How long a zebu leader may be silent before it is replaced, in milliseconds (`silenceLimitMs`). `None` for the
     /// default, which depends on `syncLimit`; 0 leaves it to `syncLimit`.
     pub silence_limit_ms: Option<u64>,
@@ -164,6 +171,8 @@ impl Config {
             four_letter_words: FourLetterWords::harmless(),
             metrics: Metrics::default(),
             read_only_mode: false,
+            keeper_enabled: false,
+            keeper_availability_zone: None,
             log: Log::default(),
             slow_request_ms: limit64(1000),
             spans: Spans::default(),
@@ -171,6 +180,7 @@ impl Config {
             disk_reserve_bytes: None,
             memory_limit_bytes: None,
             hold_clients_ms: None,
+            linearizable_reads: false,
             silence_limit_ms: None,
             set_aside_data: None,
             ensemble: Ensemble::default(),

@@ -14,12 +14,12 @@ use super::connect::response;
 use super::deciding::Deciding;
 use super::history::InFlight;
 use super::hold::HoldFault;
-use super::reply::{Create2Elements, encode_reply};
+use super::reply::{RequestedOps, encode_reply};
 use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
 use crate::connection::{Answered, Close, ConnId, Connection, Outputs};
 use crate::host::{Host, Progress, Stopped};
-use crate::read::{After, Reader, Replica, WatchAccess};
+use crate::read::{After, Reader, Replica, WatchAccess, encode_refusal};
 use crate::watch::WatchTable;
 
 impl<C: Connection> Node<C> {
@@ -135,6 +135,10 @@ impl<C: Connection> Node<C> {
             if let Some(key) = common.clients.confirm_syncs_before(record, common.hold.epoch) {
                 common.answer_reads(key, replica, watches, outputs);
             }
+        }
+        // In another role, nothing says that a quorum has acknowledged the transaction to the leader that made it.
+        if common.clients.confirmations.is_answered_by(&record.header) && matches!(self.duty, Duty::Learning(_)) {
+            common.clients.confirmed(zxid);
         }
         let requester = match &mut self.duty {
             Duty::Learning(learning) => learning.requester_of(&mut common.clients, record),
@@ -275,9 +279,17 @@ impl<C: Connection> Common<C> {
         };
         let Some(queued) = client.next() else { return };
         let zxid = record.header.zxid;
-        let mut reply = |conn: &C, create2: &Create2Elements| {
+        let mut reply = |conn: &C, requested: &RequestedOps| {
             outputs.send(conn, |rope| {
-                encode_reply(queued.xid, zxid, &record.txn, create2, outcome, rope)
+                encode_reply(
+                    conn,
+                    (queued.xid, queued.op),
+                    zxid,
+                    &record.txn,
+                    requested,
+                    outcome,
+                    rope,
+                )
             });
             if queued.op == OpCode::CloseSession.code() {
                 outputs.close(conn, Close::AfterOutput);
@@ -305,14 +317,15 @@ impl<C: Connection> Common<C> {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
-            PendingKind::Write(create2) => reply(&client.conn, &create2),
-            PendingKind::Forwarded(write) => reply(&client.conn, &Create2Elements::of(queued.op, &write.body)),
+            PendingKind::Write(requested) => reply(&client.conn, &requested),
+            PendingKind::Forwarded(write) => reply(&client.conn, &RequestedOps::of(queued.op, &write.body)),
             PendingKind::Read { .. }
             | PendingKind::Sync { .. }
             | PendingKind::Refused(_)
             | PendingKind::CutOff
             | PendingKind::CloseLocal
             | PendingKind::EarlierWrites { .. }
+            | PendingKind::Unconfirmed
             | PendingKind::Dropped => {
                 unreachable!("reads leave the queue before the next write")
             }
@@ -365,7 +378,7 @@ impl<C: Connection> Common<C> {
                     });
                 }
                 PendingKind::Refused(error) => outputs.send(conn, |rope| {
-                    rope.reply(ReplyHeader::error(queued.xid, zxid, *error), |_| {});
+                    encode_refusal(conn, queued.op, ReplyHeader::error(queued.xid, zxid, *error), rope);
                 }),
                 PendingKind::CutOff => after = After::Close,
                 PendingKind::CloseLocal => {
@@ -380,6 +393,7 @@ impl<C: Connection> Common<C> {
                 | PendingKind::Write(_)
                 | PendingKind::Forwarded(_)
                 | PendingKind::Claim
+                | PendingKind::Unconfirmed
                 | PendingKind::Connect { .. } => {}
             }
             outputs.answered(

@@ -36,13 +36,15 @@ pub enum Loss {
     UnknownOutcome,
     /// A write has waited, and an earlier leader has not recorded which sessions moved.
     UnrecordedMoves,
+    /// The client was offered ClickHouse Keeper's writes, and the next leader does not carry them out.
+    KeeperWrites,
 }
 
 impl Loss {
-    /// Returns whether a client has lost the connection of a live session.
+    /// Returns whether a client has lost the connection of a live session, other than by design.
     #[must_use]
     pub const fn is_harmful(self) -> bool {
-        !matches!(self, Self::Handshake | Self::Ended)
+        !matches!(self, Self::Handshake | Self::Ended | Self::KeeperWrites)
     }
 }
 
@@ -64,6 +66,7 @@ impl fmt::Display for Loss {
             Self::Ended => "session ended or has another timeout",
             Self::UnknownOutcome => "a write cannot be forwarded again",
             Self::UnrecordedMoves => "a write after a leader that has not recorded which sessions moved",
+            Self::KeeperWrites => "the new leader lacks the Keeper writes that they were offered (keeper.enable)",
         })
     }
 }

@@ -41,6 +41,7 @@ mod batches;
 mod clients;
 mod closing;
 mod commit;
+pub(crate) mod confirming;
 mod connect;
 mod deciding;
 mod digests;

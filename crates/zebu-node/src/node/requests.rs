@@ -5,15 +5,16 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
+use zebu_proto::client::keeper::is_announcement;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::DecodedWrite;
 
-use super::clients::Key;
+use super::clients::{Key, Syncer};
 use super::prepare::Asked;
 use super::refusal::Refusal;
-use super::reply::Create2Elements;
+use super::reply::RequestedOps;
 use super::restore::disturbs_restore;
 use super::{Duty, LearnerKey, Node, Now};
 use crate::connection::{ConnId, Connection};
@@ -36,6 +37,9 @@ pub struct ClientRequests {
     pub received: Millis,
     /// The same moment in nanoseconds.
     pub received_ns: u64,
+    /// Whether reads follow these requests, and wait at the connection's [`ReadGate`](crate::ReadGate). The connection passes
+    /// nothing more until [`Outputs::caught_up`](crate::Outputs::caught_up) is called for them. Only in an ensemble.
+    pub confirms_reads: bool,
 }
 
 impl ClientRequests {
@@ -49,6 +53,7 @@ impl ClientRequests {
             writes: Vec::new(),
             received,
             received_ns: received.0.saturating_mul(1_000_000),
+            confirms_reads: false,
         }
     }
 
@@ -138,7 +143,7 @@ pub(super) struct Forwarded {
 /// The kind of a queued request. This determines when the request can be answered, and with which reply.
 pub(super) enum PendingKind {
     /// This server has made a transaction of the request, which waits until that transaction is applied.
-    Write(Create2Elements),
+    Write(RequestedOps),
     /// The request waits until the leader's transaction for it is applied.
     Forwarded(Forwarded),
     /// The connection records its session's move again ([`super::moves::claim_body`]). It is closed if that fails.
@@ -168,6 +173,9 @@ pub(super) enum PendingKind {
     /// The barrier is lifted once transaction `due` is applied. On a learner, `due` is `None` until a sync with the
     /// leader has completed.
     EarlierWrites { due: Option<Zxid> },
+    /// A barrier for linearizable reads, always the last entry of its queue. A confirmation turns it into `EarlierWrites`,
+    /// for the writes of all clients.
+    Unconfirmed,
     /// A connect request for a new session. It is answered once the createSession transaction is applied.
     Connect {
         session: SessionId,
@@ -182,13 +190,16 @@ impl PendingKind {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
-            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } => false,
+            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } | Self::Unconfirmed => false,
         }
     }
 
-    /// Returns whether the entry stands for a request of the client, and not for a part of its handshake.
+    /// Returns whether the entry stands for a request of the client, and not for a part of its handshake or a barrier.
     pub(super) const fn is_request(&self) -> bool {
-        !matches!(self, Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Claim)
+        !matches!(
+            self,
+            Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Unconfirmed | Self::Claim
+        )
     }
 
     /// Returns whether the request produces a transaction and must wait for it.
@@ -207,7 +218,21 @@ impl PendingKind {
 
 /// Returns whether a transaction of a session can be the result of its write with this xid and opcode.
 pub(super) fn answers(record: &TxnRecord, xid: Xid, op: i32) -> bool {
-    xid == record.header.cxid && (matches!(record.txn, Txn::Error { .. }) || op == record.header.op.code())
+    let has_type = || OpCode::from_i32(op).is_some_and(|op| op.logged_as() == record.header.op);
+    xid == record.header.cxid
+        && (op == record.header.op.code() || matches!(record.txn, Txn::Error { .. }) || has_type())
+}
+
+/// Returns whether a write would store one of the nodes that announce Keeper's extensions.
+fn creates_announcement(op: OpCode, body: &[u8]) -> bool {
+    match (op.is_create() || op == OpCode::Multi).then(|| Request::decode(op, body)) {
+        Some(Ok(Request::Create(create))) => is_announcement(&create.path),
+        Some(Ok(Request::Multi(multi))) => multi
+            .ops
+            .iter()
+            .any(|op| op.op().is_create() && is_announcement(op.path())),
+        _ => false,
+    }
 }
 
 /// Identifies the client request that caused a transaction. The client's connection may have closed since it sent the
@@ -289,6 +314,9 @@ impl<C: Connection> Node<C> {
             self.common.clients.enqueue(key, queued);
         }
         self.note_writes(*session, len_before, *received_ns);
+        if requests.confirms_reads {
+            self.common.clients.await_confirmation(key, now.mono);
+        }
         self.common.clients.note_ready(key, self.common.history.applied);
         Abandoned::default()
     }
@@ -305,6 +333,9 @@ impl<C: Connection> Node<C> {
         now: Now,
     ) -> PendingKind {
         let op = OpCode::from_i32(request.op).filter(|_| needs_node(request.op, !self.duty.is_alone()));
+        // Without a leader that carries it out, one of Keeper's writes is answered like any unknown operation.
+        let is_read_only = || replica.has_keeper() && matches!(self.duty, Duty::ReadOnly);
+        let op = op.filter(|op| !op.is_keeper_write() || replica.has_keeper_writes() || is_read_only());
         let Some(op) = op else {
             return PendingKind::Read {
                 ids: ids.clone(),
@@ -324,6 +355,9 @@ impl<C: Connection> Node<C> {
         if self.waits_for_restore(replica.tree()) && disturbs_restore(op, request.body) {
             return PendingKind::Refused(ErrorCode::NotReadOnly);
         }
+        if replica.has_keeper() && creates_announcement(op, request.body) {
+            return PendingKind::Refused(ErrorCode::BadArguments);
+        }
         let is_local = self.common.clients.local.handle(request.session).is_some();
         if is_local && let Some(judged) = self.judge_locally(op, request, now) {
             return judged;
@@ -336,7 +370,7 @@ impl<C: Connection> Node<C> {
                 let asked = Asked { request, op, write };
                 deciding.write(common, replica, requester, asked, now)
             }
-            Duty::Learning(learning) => learning.write(op, request),
+            Duty::Learning(learning) => learning.write(replica, op, request),
         }
     }
 
@@ -354,7 +388,7 @@ impl<C: Connection> Node<C> {
         {
             self.common.clients.moves.insert(requester.conn, moved_at);
         }
-        self.common.clients.sync(requester.conn);
+        self.common.clients.sync(Syncer::Client(requester.conn));
         if let Some(learning) = self.duty.learning() {
             learning.forward(request, request.body);
         } else if let Some(leading) = self.duty.leading() {

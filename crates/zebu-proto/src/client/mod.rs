@@ -8,12 +8,15 @@
 //! | later, server to client | [`ReplyHeader`], then a [`response`] record, absent on error |
 
 mod connect;
+pub mod dialect;
 mod event;
 mod frame;
 mod head;
+pub mod keeper;
 mod lost_watches;
 mod multi;
 pub mod raise;
+mod read;
 mod reply;
 mod request;
 pub mod response;
@@ -24,6 +27,7 @@ pub use frame::{RequestBatch, RequestFrame, RequestHeader};
 pub use head::path_in_head;
 pub use lost_watches::{LostWatch, LostWatches, LostWatchesPosition};
 pub use multi::{MultiHeader, MultiOp, MultiRequest};
+pub use read::{ListDetail, ListFilter, ReadKind, ReadRequest};
 pub use reply::ReplyHeader;
 pub use request::{AddWatchMode, CreateRequest, Request, SetWatches, WatcherType};
 

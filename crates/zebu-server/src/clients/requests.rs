@@ -16,11 +16,14 @@ use crate::connection::outbox::Queue;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
 use crate::state::gate;
+use crate::state::long_lists::OwnRead;
 use crate::state::shared::{ServerRole, Shared};
 use crate::telemetry::oversized::excess_of_reply;
 
 mod authentication;
+mod linearizable;
 mod oversized;
+mod own_reads;
 mod tally;
 mod throttled;
 
@@ -76,10 +79,15 @@ pub(crate) struct Requests {
     /// has to wait for other connections' requests to complete.
     waits_for_others: bool,
     /// Length of the next reply, if that reply cannot be queued until more memory is available.
-    waits_for_room: Option<usize>,
+    waits_for_room: Option<u32>,
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
-    /// register its watches again. The server handles a long list of watches in several steps.
-    next_watch: LostWatchesPosition,
+    /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
+    /// every idle connection holds this struct.
+    next_watch: Option<Box<LostWatchesPosition>>,
+    /// What the next request has read so far, if it is one of ClickHouse Keeper's and takes several turns.
+    own_read: Option<Box<OwnRead>>,
+    /// Whether the next request is a multiRead that waits for its turn to be read in portions.
+    is_too_large_for_one_moment: bool,
     /// Total size of the child lists and ACLs that the node thread must copy to answer this connection's pending
     /// requests. At most `NODE_LISTS_BYTES_MAX` bytes.
     node_lists_bytes: u32,
@@ -90,6 +98,8 @@ pub(crate) struct Requests {
     login: Option<Box<authentication::Login>>,
     /// The request above `jute.maxbuffer` to which the next bytes belong, or whose error must be sent next.
     skipped: Option<Box<oversized::Skipped>>,
+    /// `None` without `linearizableReads`.
+    confirming: Option<Box<linearizable::Confirming>>,
 }
 
 /// Handles the requests from a single socket read.
@@ -109,6 +119,8 @@ struct Turn<'a> {
     received: u64,
     /// Whether the remaining requests must wait because too many requests are in flight server-wide.
     is_throttled: bool,
+    /// Whether a portion of `Requests::own_read` was read.
+    has_continued_read: bool,
 }
 
 /// Locks on the tree and on the connection's output queue. Replies that are queued while both locks are held reflect
@@ -130,6 +142,14 @@ impl Requests {
         self.waits_for_room.is_some()
     }
 
+    fn forget_own_read(&mut self) {
+        (self.own_read, self.is_too_large_for_one_moment) = (None, false);
+    }
+
+    fn watch_position(&self) -> LostWatchesPosition {
+        self.next_watch.as_deref().copied().unwrap_or_default()
+    }
+
     /// Handles as many of the complete requests in `bytes` as the limits allow.
     pub(crate) fn handle(
         &mut self,
@@ -141,7 +161,7 @@ impl Requests {
         self.waits_for_others = false;
         if self
             .waits_for_room
-            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes))
+            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes as usize))
         {
             return (0, Flow::Wait);
         }
@@ -167,9 +187,14 @@ impl Requests {
             submitted: RequestBatch::default(),
             received: 0,
             is_throttled: false,
+            has_continued_read: false,
         };
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
+        }
+        // A single server has applied every write that it has acknowledged.
+        if shared.config.linearizable_reads && shared.config.is_distributed() && !turn.begin_pass(bytes) {
+            return (0, Flow::Wait);
         }
         // Reject a request that was throttled for too long, even if the server could execute it now.
         let mut is_late = waited_ms.is_some_and(|waited_ms| turn.is_late(waited_ms));
@@ -200,7 +225,12 @@ impl Requests {
             is_late = false;
         };
         turn.submit();
+        if !turn.has_continued_read {
+            // A connection that waits for anything else must not keep the others from building their lists.
+            turn.state.forget_own_read();
+        }
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
+        self.end_pass(&bytes[used..]);
         self.throttled_since = is_throttled.then(|| throttled_since.unwrap_or(now));
         if throttled_since.is_some() && !is_throttled {
             shared.stats.requests.throttled_ms.add(waited_ms.unwrap_or(0), 1);
@@ -272,7 +302,7 @@ impl<'a> Turn<'a> {
             self.log_refusal(
                 "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth, sasl.protectRoot)",
             );
-            self.refuse(frame.xid, ErrorCode::SessionClosedRequireSaslAuth);
+            self.refuse(&frame, ErrorCode::SessionClosedRequireSaslAuth);
             return (bytes.len(), Flow::Wait);
         }
         if frame.op == OpCode::Auth.code() {
@@ -290,6 +320,9 @@ impl<'a> Turn<'a> {
                 return (bytes.len(), Flow::Read);
             }
         }
+        if self.is_unconfirmed(&frame, bytes) {
+            return self.await_confirmation();
+        }
         let is_node_idle = self.submitted.is_empty() && self.conn.in_flight.load(Ordering::Acquire) == 0;
         if is_node_idle {
             self.state.node_lists_bytes = 0;
@@ -301,7 +334,10 @@ impl<'a> Turn<'a> {
             return self.answer(frame, bytes);
         }
         // A `setWatches` request that this thread has checked stays here, with its position.
-        if let Some(list_bytes) = self.node_cost(&frame).filter(|_| !self.state.next_watch.is_checked()) {
+        if let Some(list_bytes) = self
+            .node_cost(&frame)
+            .filter(|_| !self.state.watch_position().is_checked())
+        {
             return self.gather(frame, list_bytes, bytes);
         }
         // Answer this read on the connection's own thread. It would occupy the node thread for too long, and all clients
@@ -342,14 +378,20 @@ impl<'a> Turn<'a> {
     /// Returns whether requests with this opcode must go to the node thread, the server's single thread for ordering
     /// and applying writes.
     fn needs_node(&self, op: i32) -> bool {
-        zebu_node::needs_node(op, self.shared.config.is_distributed())
+        zebu_node::needs_node(op, self.shared.config.is_distributed()) && !self.is_switched_off(op)
     }
 
-    /// Returns the complete request at the start of `bytes`, if there is one.
+    /// Returns whether `op` is one of ClickHouse Keeper's operations, and must be treated as unknown.
+    fn is_switched_off(&self, op: i32) -> bool {
+        op_has(op, OpCode::is_keeper) && !self.shared.config.keeper_enabled
+    }
+
+    /// Returns the complete request at the start of `bytes`, if there is one and it needs no confirmation first.
     fn next<'b>(&self, bytes: &'b [u8]) -> Option<RequestFrame<'b>> {
         RequestFrame::first(bytes, self.shared.clients.frame_bytes_max)
             .ok()
             .flatten()
+            .filter(|frame| !self.is_unconfirmed(frame, bytes))
     }
 
     /// Takes the locks for replies from this thread, or returns what the connection must do if it may not be answered now.
@@ -382,11 +424,6 @@ impl<'a> Turn<'a> {
             Ok(held) => held,
             Err(flow) => return (0, flow),
         };
-        let reader = Reader {
-            conn: self.conn,
-            session: self.session,
-            ids: &self.ids,
-        };
         let limits = &self.shared.clients.limits;
         let mut used = 0;
         let mut copied_total = 0;
@@ -402,21 +439,36 @@ impl<'a> Turn<'a> {
             let mark = queue.rope.mark();
             let watches = &self.shared.watches;
             let RequestFrame { xid, op, body, .. } = frame;
+            let reader = Reader {
+                conn: self.conn,
+                session: self.session,
+                ids: &self.ids,
+            };
             let long_list = Some(op)
                 .filter(|op| op_has(*op, OpCode::has_listing))
                 .and_then(|op| replica.long_list(op, body));
+            let needs_portions =
+                Replica::may_split(self.conn, op) || long_list.is_none() && replica.needs_portions(op, body);
             let is_long_list = long_list.is_some();
             let mut resumed = WatchesResumed::default();
             let after = match long_list {
                 None if op_has(op, OpCode::sets_watches) => {
-                    let position = &mut self.state.next_watch;
+                    let position = self.state.next_watch.get_or_insert_default();
                     resumed = replica.read_set_watches(watches, &reader, xid, op, body, position, &mut queue.rope);
                     if !resumed.is_answered {
                         tally.add_events(resumed);
                         is_unfinished = true;
                         break;
                     }
+                    self.state.next_watch = None;
                     resumed.after()
+                }
+                None if needs_portions => {
+                    if !self.continue_own_read(replica, &frame, &mut queue.rope) {
+                        is_unfinished = true;
+                        break;
+                    }
+                    After::Open
                 }
                 None => replica.read(watches, &reader, xid, op, body, &mut queue.rope),
                 Some(path) => {
@@ -444,7 +496,7 @@ impl<'a> Turn<'a> {
             if !self.conn.outbox.keep_reply(queue, limits, &mark, copied) {
                 // Retry the read once there is enough memory for the reply. Reads have no side effects, so this is
                 // safe.
-                self.state.waits_for_room = Some(copied);
+                self.state.waits_for_room = Some(copied.try_into().unwrap_or(u32::MAX));
                 break;
             }
             used += frame.whole.len();
@@ -452,19 +504,24 @@ impl<'a> Turn<'a> {
             tally.add_events(resumed);
             let reply_bytes = queue.rope.len().saturating_sub(before + resumed.event_bytes);
             tally.add_reply(&frame, reply_bytes);
-            self.count_for_busiest(&frame);
+            // Counting decodes the whole request, which would hold the lock for too long.
+            if !needs_portions || frame.bytes() <= self.shared.clients.frame_bytes_max {
+                self.count_for_busiest(&frame);
+            }
             if after == After::Close {
                 flow = Flow::Wait;
                 break;
             }
             let frame_bytes = reply_bytes.saturating_sub(4);
-            if let Some((excess, limit)) = excess_of_reply(frame_bytes, self.shared.clients.frame_bytes_max) {
+            if let Some((excess, limit)) = excess_of_reply(frame_bytes, self.shared.clients.frame_bytes_max)
+                && !self.conn.is_keeper_client()
+            {
                 let path = oversized::path_of_long_reply(replica.tree(), &frame);
                 long_reply = Some((excess, path, [frame_bytes, limit]));
                 yields = true;
                 break;
             }
-            if op_has(frame.op, OpCode::is_costly) || is_long_list {
+            if op_has(frame.op, OpCode::is_costly) || is_long_list || needs_portions {
                 yields = true;
                 break;
             }
@@ -485,7 +542,14 @@ impl<'a> Turn<'a> {
         self.conn.outbox.count(&mut held.queue, limits);
         let zxid = held.replica.tree().last_zxid();
         tally.report_to_connection(&mut held.queue, zxid, self.now);
+        let is_hint_due = held.replica.take_keeper_hint();
+        let has_stored_flags = is_hint_due && held.replica.has_stored_flags();
         drop(held);
+        if has_stored_flags {
+            tracing::warn!(target: LOG_TARGET, "the tree has a node /keeper/feature_flags: without keeper.enable, ClickHouse takes it for this server's features, and with it, the node's data cannot be read or exported; delete the node");
+        } else if is_hint_due {
+            tracing::info!(target: LOG_TARGET, "a client has asked for ClickHouse Keeper's extensions, and continues without them; keeper.enable=true offers them");
+        }
         if let Some((excess, path, sizes)) = long_reply {
             self.report_oversized(excess, frame.op, path, sizes);
         }
@@ -598,7 +662,15 @@ impl<'a> Turn<'a> {
         self.conn.outbox.peek().stats.received += count as u64;
         self.conn.in_flight.fetch_add(count, Ordering::AcqRel);
         self.shared.clients.limits.submit(count, frames.bytes());
-        let mut requests = ClientRequests {
+        let mut requests = self.requests_of(frames);
+        if matches!(self.shared.role(), ServerRole::Standalone | ServerRole::Leader) {
+            requests.decode_writes();
+        }
+        self.shared.submit(self.conn, NodeEvent::Requests(requests));
+    }
+
+    fn requests_of(&self, frames: RequestBatch) -> ClientRequests {
+        ClientRequests {
             conn: self.conn.id(),
             session: self.session,
             ids: self.ids.clone(),
@@ -606,11 +678,8 @@ impl<'a> Turn<'a> {
             writes: Vec::new(),
             received: self.now,
             received_ns: self.now_ns,
-        };
-        if matches!(self.shared.role(), ServerRole::Standalone | ServerRole::Leader) {
-            requests.decode_writes();
+            confirms_reads: false,
         }
-        self.shared.submit(self.conn, NodeEvent::Requests(requests));
     }
 }
 

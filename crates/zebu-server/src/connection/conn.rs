@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
-use zebu_node::{Close, ConnId, Connection, SessionHandle};
+use zebu_node::{Close, ConnId, Connection, KeeperOffer, SessionHandle};
 use zebu_proto::client::ConnectResponse;
 use zebu_proto::{Id, Millis, SessionId, Value, WallMillis};
 use zebu_tls::Records;
@@ -51,6 +51,10 @@ pub(crate) struct Conn {
     pub(crate) is_choked: AtomicBool,
     /// Tracks this client's share of the server-wide limit on large requests in flight.
     pub(crate) large: LargeShare,
+    /// The greatest [`KeeperOffer`] that the client has read. The lock of the tree orders the accesses that matter.
+    keeper_offer: AtomicU8,
+    /// Whether the client has asked for Keeper's flags or used one of its handshakes. It then is no Java or C client.
+    is_keeper_client: AtomicBool,
     close: AtomicU8,
     /// Whether a write to the socket has failed.
     has_no_output: AtomicBool,
@@ -75,6 +79,8 @@ pub(crate) struct Conn {
     unfinished_before: AtomicUsize,
     /// Whether the last periodic check found that the client was sending a large request too slowly.
     had_paused: AtomicBool,
+    /// See [`Conn::excuse_pause`].
+    excused_until: AtomicU64,
 }
 
 /// How much output a client has read recently. The server checks this periodically to find stalled clients.
@@ -97,6 +103,14 @@ const CLOSE_AFTER_OUTPUT: u8 = 1;
 const CLOSE_NOW: u8 = 2;
 
 impl Conn {
+    pub(crate) fn mark_as_keeper_client(&self) {
+        self.is_keeper_client.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_keeper_client(&self) -> bool {
+        self.is_keeper_client.load(Ordering::Relaxed)
+    }
+
     /// Creates a connection's state. `secured` is the result of the TLS handshake, if the client uses TLS.
     pub(crate) fn new(
         id: ConnId,
@@ -128,6 +142,8 @@ impl Conn {
             is_paused: AtomicBool::new(false),
             is_choked: AtomicBool::new(false),
             large,
+            keeper_offer: AtomicU8::new(KeeperOffer::Nothing as u8),
+            is_keeper_client: AtomicBool::new(false),
             close: AtomicU8::new(OPEN),
             has_no_output: AtomicBool::new(false),
             awaits_session_since: AtomicU64::new(0),
@@ -139,6 +155,7 @@ impl Conn {
             unfinished: AtomicUsize::new(0),
             unfinished_before: AtomicUsize::new(0),
             had_paused: AtomicBool::new(false),
+            excused_until: AtomicU64::new(0),
         }
     }
 
@@ -260,14 +277,22 @@ impl Conn {
         self.has_no_output.load(Ordering::Acquire)
     }
 
+    /// Notes that the server reads again after a pause. The client's TCP may have doubled its own pauses meanwhile, and
+    /// can then stay silent for as long again.
+    pub(crate) fn excuse_pause(&self, since: Millis, now: Millis) {
+        const EXCUSED_MS_MAX: u64 = 30_000;
+        let until = now.plus(now.since(since).min(EXCUSED_MS_MAX));
+        self.excused_until.store(until.0, Ordering::Relaxed);
+    }
+
     /// Returns whether the client has stalled in the middle of sending a large request. The server calls this
     /// periodically. A client has stalled if it sent almost nothing during each of the last two intervals between
     /// calls.
-    pub(crate) fn sample_pause(&self) -> bool {
+    pub(crate) fn sample_pause(&self, now: Millis) -> bool {
         let bytes = self.unfinished.load(Ordering::Relaxed);
         let before = self.unfinished_before.swap(bytes, Ordering::Relaxed);
         let is_same = bytes >= before && ((bytes - before) as u64) < PROGRESS_BYTES_MIN;
-        let has_paused = bytes >= PARTIAL_BYTES_MIN && is_same;
+        let has_paused = bytes >= PARTIAL_BYTES_MIN && is_same && now.0 >= self.excused_until.load(Ordering::Relaxed);
         let had_paused = self.had_paused.swap(has_paused, Ordering::Relaxed);
         has_paused && had_paused
     }
@@ -301,6 +326,24 @@ impl Connection for ConnHandle {
 
     fn session(&self) -> SessionId {
         self.session.get().map_or(SessionId::NONE, |handle| handle.id())
+    }
+
+    fn note_keeper_offer(&self, offer: KeeperOffer) {
+        self.0.keeper_offer.fetch_max(offer as u8, Ordering::Relaxed);
+    }
+
+    fn note_keeper_client(&self) {
+        self.mark_as_keeper_client();
+    }
+
+    fn reads_results_after_error(&self) -> bool {
+        !self.is_keeper_client()
+    }
+
+    fn keeper_offer(&self) -> KeeperOffer {
+        let noted = self.0.keeper_offer.load(Ordering::Relaxed);
+        let mut offers = [KeeperOffer::Reads, KeeperOffer::Writes].into_iter();
+        offers.find(|offer| *offer as u8 == noted).unwrap_or_default()
     }
 }
 

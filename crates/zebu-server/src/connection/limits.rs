@@ -45,6 +45,8 @@ const UNSENT_BYTES_HARD_MAX_UNDER_PRESSURE: usize = 64 << 10;
 /// Maximum total size of the large request frames that are being received at the same time. Any further large frames
 /// are left unread in their sockets.
 const PARTIAL_BYTES_TOTAL_MAX: usize = 256 << 20;
+/// Maximum total size of the large compressed blocks that are being received or unpacked, with their content.
+const BLOCK_BYTES_TOTAL_MAX: usize = 128 << 20;
 /// A connection may read up to this many bytes of a request frame without reserving memory. Small requests therefore
 /// get through even when the memory budget for large frames is used up.
 pub(crate) const PARTIAL_BYTES_MIN: usize = 16 << 10;
@@ -67,7 +69,7 @@ pub(crate) struct Limits {
     requests: AtomicUsize,
     request_bytes: AtomicUsize,
     /// Total size of the unsent replies, excluding node data that they reference in the tree instead of copying.
-    unsent_bytes: AtomicUsize,
+    unsent_bytes: Arc<AtomicUsize>,
     /// Total size of the node data that unsent replies reference in the tree instead of copying. This data costs extra
     /// memory only if the node changes before the reply is sent.
     shared_bytes: AtomicUsize,
@@ -75,10 +77,25 @@ pub(crate) struct Limits {
     replaced_bytes: AtomicUsize,
     partial_bytes: AtomicUsize,
     pub(crate) frames: Arc<FrameRoom>,
-    /// For `setWatches` requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
+    /// For `setWatches` and multiRead requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
     pub(crate) watch_frames: Arc<FrameRoom>,
+    /// For compressed blocks and their content. A connection reserves here before it reserves for a frame, and never
+    /// the other way round, so no two connections wait for each other.
+    pub(crate) blocks: Arc<FrameRoom>,
     waiters: AtomicUsize,
     below: Notify,
+}
+
+/// See [`Limits::count_unfinished`].
+pub(crate) struct Unfinished {
+    total: Arc<AtomicUsize>,
+    bytes: usize,
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
 }
 
 /// A snapshot of the memory used by all connections.
@@ -108,12 +125,13 @@ impl Limits {
             large: LargeRequests::new(&limits.large_requests),
             requests: AtomicUsize::new(0),
             request_bytes: AtomicUsize::new(0),
-            unsent_bytes: AtomicUsize::new(0),
+            unsent_bytes: Arc::default(),
             shared_bytes: AtomicUsize::new(0),
             replaced_bytes: AtomicUsize::new(0),
             partial_bytes: AtomicUsize::new(0),
             frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
             watch_frames: Arc::new(FrameRoom::new(PARTIAL_BYTES_TOTAL_MAX)),
+            blocks: Arc::new(FrameRoom::new(BLOCK_BYTES_TOTAL_MAX)),
             waiters: AtomicUsize::new(0),
             below: Notify::new(),
         }
@@ -130,6 +148,7 @@ impl Limits {
             partial_bytes_max,
             frames: Arc::new(FrameRoom::new(partial_bytes_max)),
             watch_frames: Arc::new(FrameRoom::new(memory.buffer(PARTIAL_BYTES_TOTAL_MAX, 16))),
+            blocks: Arc::new(FrameRoom::new(memory.buffer(BLOCK_BYTES_TOTAL_MAX, 64))),
             ..self
         }
     }
@@ -216,6 +235,15 @@ impl Limits {
         after
     }
 
+    /// Counts a reply that is still being built as unsent, until the result is dropped.
+    pub(crate) fn count_unfinished(&self, bytes: usize) -> Unfinished {
+        self.unsent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        Unfinished {
+            total: self.unsent_bytes.clone(),
+            bytes,
+        }
+    }
+
     /// Like [`Limits::unsent`], but for node data that replies reference instead of copying. This data is counted
     /// separately, because it takes no extra memory while it is still in the tree.
     pub(crate) fn unsent_shared(&self, counted: usize, unsent: usize) -> usize {
@@ -283,7 +311,7 @@ impl Limits {
 
     /// Returns the total size of the frames that wait for a reservation, in bytes.
     pub(crate) fn room_wanted(&self) -> usize {
-        self.frames.wanted() + self.watch_frames.wanted()
+        self.frames.wanted() + self.watch_frames.wanted() + self.blocks.wanted()
     }
 
     /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.

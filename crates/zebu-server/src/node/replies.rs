@@ -145,6 +145,10 @@ impl Outputs<ConnHandle> for Replies {
 
     fn caught_up(&mut self, conn: &ConnHandle) {
         self.finish_run();
+        // The client's pings may have waited behind its reads.
+        if let Some(session) = conn.session_handle() {
+            session.touch(self.now);
+        }
         conn.in_flight.fetch_sub(1, Ordering::SeqCst);
         // Schedule the connection for the next flush, which wakes its task. The task may be waiting until no requests
         // are in flight.
@@ -289,7 +293,9 @@ impl Replies {
     #[inline]
     fn check_length(&mut self, conn: &ConnHandle, op: i32, path: impl FnOnce() -> Option<String>) {
         let bytes = self.sent_bytes.saturating_sub(4);
-        if let Some((excess, limit)) = excess_of_reply(bytes, self.shared.clients.frame_bytes_max) {
+        if let Some((excess, limit)) = excess_of_reply(bytes, self.shared.clients.frame_bytes_max)
+            && !conn.is_keeper_client()
+        {
             self.long_replies.push(Incident {
                 excess,
                 op,

@@ -1,14 +1,18 @@
 //! Reads long child lists in several steps, so that the tree is never locked for long.
 //!
 //! If several connections request the children of the same node, the list is built only once and all replies share it.
+//! ClickHouse Keeper's lists depend on who asks, so each request builds its own, and few do so at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use zebu_node::Listing;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zebu_node::{Listing, LongRead, SplitRead};
 use zebu_proto::Millis;
+
+use crate::connection::limits::Unfinished;
 
 /// Maximum number of tree entries to scan for children before releasing the tree lock. Such a scan takes a few hundred
 /// microseconds, during which the other connections on the same thread must wait. The delays add up if several
@@ -17,9 +21,47 @@ const PORTION: usize = 64_000;
 /// How long a child list is kept after its last use, in milliseconds.
 const KEPT_MS: u64 = 1000;
 
-/// Child lists that are being read or were read recently, keyed by parent path.
-#[derive(Default)]
-pub(crate) struct LongLists(Mutex<BTreeMap<String, Arc<LongList>>>);
+/// Maximum number of requests that build lists of their own. Until a list is in a reply, no other limit counts its memory.
+const OWN_LISTS_MAX: usize = 2;
+
+/// Child lists that are being read or were read recently.
+pub(crate) struct LongLists {
+    /// By the path of the parent.
+    shared: Mutex<BTreeMap<String, Arc<LongList>>>,
+    turns: Arc<Semaphore>,
+}
+
+impl Default for LongLists {
+    fn default() -> Self {
+        Self {
+            shared: Mutex::default(),
+            turns: Arc::new(Semaphore::new(OWN_LISTS_MAX)),
+        }
+    }
+}
+
+/// What one request has read so far.
+pub(crate) enum Progress {
+    /// The long lists for a reply that shows one moment.
+    Lists(LongRead),
+    /// The results of a multiRead that is too large for that.
+    Split(SplitRead),
+}
+
+impl Progress {
+    pub(crate) fn split() -> Self {
+        Self::Split(SplitRead::new(PORTION))
+    }
+}
+
+/// A request that is read in portions.
+pub(crate) struct OwnRead {
+    /// See [`LongList::generation`].
+    pub(crate) generation: u64,
+    pub(crate) progress: Progress,
+    pub(crate) counted: Option<Unfinished>,
+    _turn: OwnedSemaphorePermit,
+}
 
 pub(crate) struct LongList {
     /// Identifies the tree that the child names come from. The number changes whenever the server replaces its whole
@@ -41,7 +83,7 @@ impl LongLists {
                 listing: Mutex::new(Listing::new(PORTION)),
             })
         };
-        let mut lists = self.0.lock();
+        let mut lists = self.shared.lock();
         let list = lists.entry(path).or_insert_with(new);
         if list.generation != generation {
             *list = new();
@@ -50,10 +92,23 @@ impl LongLists {
         list.clone()
     }
 
+    /// Begins one request, unless too many others are being read.
+    pub(crate) fn begin_own(&self, generation: u64, has_long_lists: bool) -> Option<Box<OwnRead>> {
+        Some(Box::new(OwnRead {
+            _turn: self.turns.clone().try_acquire_owned().ok()?,
+            generation,
+            progress: match has_long_lists {
+                true => Progress::Lists(LongRead::new(PORTION)),
+                false => Progress::split(),
+            },
+            counted: None,
+        }))
+    }
+
     /// Removes child lists that have not been used for a while.
     pub(crate) fn forget_unused(&self, now: Millis) {
         let mut unused = Vec::new();
-        self.0.lock().retain(|_, list| {
+        self.shared.lock().retain(|_, list| {
             let is_used = now.since(Millis(list.used.load(Ordering::Relaxed))) < KEPT_MS;
             if !is_used {
                 unused.push(list.clone());

@@ -4,10 +4,12 @@
 
 mod admin;
 mod audit;
+mod dialects;
 mod doors;
 mod ending;
 mod ensemble;
 mod ensemble_names;
+mod extensions;
 mod fairness;
 mod limits;
 mod metrics;

@@ -4,10 +4,12 @@
 use std::collections::VecDeque;
 
 use zebu_node::PendingConnect;
+use zebu_proto::client::keeper::Features;
 use zebu_proto::client::{ConnectResponse, MultiOp, ReplyHeader, RequestHeader, WatchedEvent};
 use zebu_proto::jute::{Reader, Write as _};
 use zebu_proto::{CreateMode, ErrorCode, OpCode, SessionId, Stat, Xid};
 
+use super::keeper::Modelled;
 pub(super) use super::requests::Request;
 use super::requests::{What, create};
 use super::sockets::ToServer;
@@ -55,6 +57,8 @@ pub(super) struct Client {
     watches: BTreeMap<String, Zxid>,
     /// The paths in `watches` whose watch is set again by each event.
     persistent: BTreeSet<String>,
+    /// The extensions that this connection was offered.
+    pub(super) features: Features,
     /// The connections that the client has left since its last sync or write.
     pub(super) left: Vec<ConnId>,
     sent_at: u64,
@@ -82,9 +86,14 @@ pub(super) enum State {
 struct Asked {
     xid: Xid,
     what: What,
+    modelled: Option<Modelled>,
     at: u64,
     /// The last write that had been acknowledged to any client when this request was sent.
     floor: Zxid,
+    /// For a request to a server with `linearizableReads`: the latest state that any client had seen by then.
+    linearizable_floor: Option<Zxid>,
+    /// Whether a sync on this connection promises fresh reads. In plans with linearizable reads, that of Java does not.
+    trusts_sync: bool,
 }
 
 /// Returns whether a client numbers its requests (xids) from the beginning on each new connection, as some client
@@ -138,6 +147,7 @@ impl World {
             given_up: Vec::new(),
             watches: BTreeMap::new(),
             persistent: BTreeSet::new(),
+            features: Features::default(),
             left: Vec::new(),
             sent_at: 0,
             received_at: 0,
@@ -251,6 +261,12 @@ impl World {
     }
 
     fn requests_by_chance(&mut self, number: usize, requests: &mut Vec<Request>) {
+        if self.plan.has_keeper
+            && !self.random.once_in(4)
+            && let Some(request) = self.keeper_request(self.clients[number].features)
+        {
+            return requests.push(request);
+        }
         let data = self.random.next().to_be_bytes();
         let shared = SHARED[usize::try_from(self.random.below(4)).unwrap_or(0)];
         self.serial += 1;
@@ -314,11 +330,19 @@ impl World {
     /// Sends several requests from one client in a single batch.
     pub(super) fn ask(&mut self, number: usize, requests: Vec<Request>) {
         let floor = self.checker.last_acknowledged();
+        let seen = self.clients.iter().map(|client| client.seen).fold(floor, Zxid::max);
         let now = self.now;
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
+        let has_gate = self.lines.get(&conn).is_some_and(|line| line.socket.has_gate());
         let mut frames = Vec::new();
-        for Request { op, body, what } in requests {
+        for Request {
+            op,
+            body,
+            what,
+            modelled,
+        } in requests
+        {
             let xid = if op == OpCode::Ping {
                 Xid::PING
             } else {
@@ -334,8 +358,11 @@ impl World {
             client.waiting.push_back(Asked {
                 xid,
                 what,
+                modelled,
                 at: now,
                 floor,
+                linearizable_floor: has_gate.then_some(seen),
+                trusts_sync: has_gate || !self.plan.has_linearizable_reads,
             });
         }
         client.sent_at = now;
@@ -366,6 +393,7 @@ impl World {
         client.uncertain.extend(unanswered);
         client.watches.clear();
         client.persistent.clear();
+        client.features = Features::default();
     }
 
     /// Lets a client reconnect, send a ping or abandon its connection, if any of these is due.
@@ -507,6 +535,9 @@ impl World {
             epoch,
             may_be_local: has_local,
         })?;
+        if self.plan.has_keeper {
+            self.ask_for_flags(number);
+        }
         if self.clients[number].acts_alone && self.has_clients && self.random.once_in(2) {
             self.act_by_chance(number);
         }
@@ -594,6 +625,11 @@ impl World {
                 self.note_moved(number, header.zxid);
             }
         }
+        if let Some(modelled) = asked.modelled.as_ref().filter(|_| !is_read_only) {
+            for path in self.judge_by_model(number, modelled, header, reader.rest())? {
+                self.clients[number].watches.entry(path).or_insert(header.zxid);
+            }
+        }
         self.judge(number, asked, header, reader, is_read_only)?;
         let client = &self.clients[number];
         if is_read_only {
@@ -617,6 +653,15 @@ impl World {
         let broken = |error: zebu_proto::jute::DecodeError| format!("a reply cannot be read: {error}");
         let ReplyHeader { zxid, err, .. } = header;
         let session = self.clients[number].session;
+        if let (What::Read { .. } | What::Watch(_) | What::Other, Some(floor)) = (&asked.what, asked.linearizable_floor)
+        {
+            if zxid < floor {
+                return Err(format!(
+                    "a read sees the state of {zxid}, and a client had seen {floor} before it began (I20)"
+                ));
+            }
+            self.report.linearizable_reads += 1;
+        }
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.room.was_short && err == ErrorCode::NotReadOnly.code() => {
@@ -670,7 +715,7 @@ impl World {
                     self.clients[number].watches.entry(path.clone()).or_insert(zxid);
                 }
                 self.checker.read_answered(&path, zxid, found.as_ref())?;
-                if is_synced && zxid < asked.floor {
+                if is_synced && asked.trusts_sync && zxid < asked.floor {
                     return Err(format!(
                         "a read behind a sync sees the state of {zxid}, and {} was acknowledged before it",
                         asked.floor

@@ -2,7 +2,9 @@
 
 use std::borrow::Cow;
 
-use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request, SetWatches, WatcherType};
+use zebu_proto::client::{
+    AddWatchMode, CreateRequest, MultiOp, MultiRequest, ReadKind, ReadRequest, Request, SetWatches, WatcherType,
+};
 use zebu_proto::{Acl, AclList, OpCode, Perms, RequestedAcl, Zxid};
 
 use crate::cursor::Cursor;
@@ -40,7 +42,7 @@ const DATA: [Option<&[u8]>; 7] = [
     Some(&[7; 9000]),
 ];
 
-const VERSIONS: [i32; 6] = [-1, 0, 1, -2, i32::MAX, i32::MIN];
+pub(super) const VERSIONS: [i32; 6] = [-1, 0, 1, -2, i32::MAX, i32::MIN];
 
 const WRITES: [OpCode; 11] = [
     OpCode::Create,
@@ -164,11 +166,11 @@ fn request(op: OpCode, cursor: &mut Cursor<'_>) -> Request<'static> {
     }
 }
 
-fn path(cursor: &mut Cursor<'_>) -> Cow<'static, str> {
+pub(super) fn path(cursor: &mut Cursor<'_>) -> Cow<'static, str> {
     Cow::Borrowed(cursor.choose(&PATHS))
 }
 
-fn is_set(cursor: &mut Cursor<'_>) -> bool {
+pub(super) fn is_set(cursor: &mut Cursor<'_>) -> bool {
     cursor.byte() & 1 != 0
 }
 
@@ -176,7 +178,7 @@ fn watcher_type(cursor: &mut Cursor<'_>) -> Option<WatcherType> {
     WatcherType::from_i32(cursor.byte().into())
 }
 
-fn create(op: OpCode, path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> CreateRequest<'static> {
+pub(super) fn create(op: OpCode, path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> CreateRequest<'static> {
     let ttl_ms = if op == OpCode::CreateTtl {
         cursor.choose(&[1, 10_000, 0, -1, i64::MAX])
     } else {
@@ -217,7 +219,7 @@ fn multi(
     MultiRequest { ops: ops.collect() }
 }
 
-fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
+pub(super) fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
     match cursor.below(6) {
         0 => MultiOp::Delete {
             path,
@@ -239,11 +241,16 @@ fn write_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'s
 }
 
 fn read_element(path: Cow<'static, str>, cursor: &mut Cursor<'_>) -> MultiOp<'static> {
-    if is_set(cursor) {
-        MultiOp::GetData { path }
+    let kind = if is_set(cursor) {
+        ReadKind::GetData
     } else {
-        MultiOp::GetChildren { path }
-    }
+        ReadKind::GetChildren
+    };
+    MultiOp::Read(ReadRequest {
+        path,
+        watch: false,
+        kind,
+    })
 }
 
 fn set_watches(cursor: &mut Cursor<'_>) -> SetWatches<'static> {

@@ -4,6 +4,7 @@ use zebu_client::subtree::{self, Entry, Fate};
 use zebu_client::{Client, ClientError};
 
 use super::error::{ShellError, Target};
+use super::interrupt::{self, Deferral};
 use super::outcome::Outcome;
 use super::sink::Sink;
 use crate::common::options::progress;
@@ -51,22 +52,37 @@ impl Chosen {
     }
 
     /// Deletes the nodes, and lists them afterwards: a reader that closes the output must not stop the work half-way.
-    pub(super) fn delete(self, client: &Client, chroot: &Chroot, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+    pub(super) fn delete(
+        self,
+        client: &Client,
+        chroot: &Chroot,
+        is_forced: bool,
+        sink: &mut Sink<'_>,
+    ) -> Result<(), ShellError> {
+        let _deferral = Deferral::begin();
         let bar = progress("deleting", Some(self.nodes.len() as u64));
         let (mut deleted, mut refused) = (Vec::new(), None);
-        let (mut changed, mut parents) = (Spared::default(), Spared::default());
-        let result = subtree::prune(client, self.nodes, &mut |full, fate| {
-            bar.inc(1);
-            let path = chroot.strip(full);
-            match fate {
-                Fate::Deleted => deleted.push(path.to_owned()),
-                Fate::Changed => changed.add(path),
-                Fate::HasChildren => parents.add(path),
-                Fate::Refused(code) => {
+        let [mut changed, mut parents, mut unproven]: [Spared; 3] = Default::default();
+        let result = subtree::prune(
+            client,
+            self.nodes,
+            is_forced,
+            &interrupt::is_pending,
+            &mut |full, fate| {
+                bar.inc(1);
+                let path = chroot.strip(full);
+                match fate {
+                    Fate::Deleted => deleted.push(path.to_owned()),
+                    Fate::Changed => changed.add(path),
+                    Fate::HasChildren => parents.add(path),
+                    Fate::Unproven(_) => unproven.add(path),
+                    Fate::Refused(_) => {}
+                }
+                if let Fate::Refused(code) | Fate::Unproven(code) = fate {
                     refused.get_or_insert(ShellError::on(ClientError::Refused(code), Target::Write(full.into())));
                 }
-            }
-        });
+            },
+        );
         drop(bar);
         let listed = deleted.into_iter().try_for_each(|path| sink.put(&Outcome::Path(path)));
         let remarks = [
@@ -75,6 +91,7 @@ impl Chosen {
             self.reserved.describe("the root and /zookeeper are never deleted"),
             changed.describe("changed meanwhile"),
             parents.describe("children are left"),
+            unproven.describe("the server refuses the create that would show a replacement; -force deletes without it"),
         ];
         let remarked = remarks.into_iter().flatten().try_for_each(|remark| sink.remark(remark));
         result?;

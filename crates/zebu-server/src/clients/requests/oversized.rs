@@ -8,10 +8,9 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
-use zebu_node::encode_multi_error;
-use zebu_proto::client::{
-    LostWatches, MultiHeader, MultiOp, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head,
-};
+use zebu_client::subtree::SIZE_PROBE_PATH;
+use zebu_node::{Replica, encode_refusal};
+use zebu_proto::client::{LostWatches, ReplyHeader, Request, RequestFrame, RequestHeader, path_in_head};
 use zebu_proto::jute::Reader;
 use zebu_proto::{ErrorCode, OpCode};
 use zebu_tree::Tree;
@@ -39,7 +38,7 @@ pub(super) struct Skipped {
 
 impl Turn<'_> {
     /// Handles the frame at the start of `bytes`, whose length `len` is not that of an ordinary request. Continues with a
-    /// long `setWatches` request that is complete and checked.
+    /// long `setWatches` request that is complete and checked, or with a complete long multiRead of ClickHouse.
     #[cold]
     pub(super) fn unusual_length<'b>(&mut self, bytes: &'b [u8], len: i32) -> ControlFlow<Handled, RequestFrame<'b>> {
         self.submit();
@@ -55,7 +54,8 @@ impl Turn<'_> {
         let known = header
             .ok()
             .and_then(|header| Some((header, OpCode::from_i32(header.op)?)));
-        let Some((header, op)) = known.filter(|(_, op)| op.is_client_request()) else {
+        let Some((header, op)) = known.filter(|(_, op)| op.is_client_request() && !self.is_switched_off(op.code()))
+        else {
             return Break(self.close_for_length(len));
         };
         if gate::lacks_required_id(&self.shared.config, &self.ids) {
@@ -63,7 +63,10 @@ impl Turn<'_> {
         }
         let report = |excess, limit| {
             let path = path_in_head(op, &head[RequestHeader::BYTES..]);
-            self.report_oversized(excess, header.op, path.map(Into::into), [size, limit]);
+            // A copy asks for the limit in this way, and tells its user which node is too large.
+            if (op, path.as_deref()) != (OpCode::SetData, Some(SIZE_PROBE_PATH)) {
+                self.report_oversized(excess, header.op, path.map(Into::into), [size, limit]);
+            }
         };
         // Clients ignore the reply to `setWatches`. After an error, they would wait for events that never come.
         let bytes_max = match op.sets_watches() {
@@ -77,10 +80,19 @@ impl Turn<'_> {
         if op.sets_watches() {
             return self.long_watches(op, bytes, size);
         }
+        let is_split = Replica::may_split(self.conn, header.op);
+        if is_split && size <= clients.watches_bytes_max {
+            return self.await_long(bytes, size);
+        }
         if head.len() < size.min(HEAD_BYTES) {
             return Break((0, Flow::Read));
         }
-        report(Excess::Skipped, clients.frame_bytes_max);
+        let limit = if is_split {
+            clients.watches_bytes_max
+        } else {
+            clients.frame_bytes_max
+        };
+        report(Excess::Skipped, limit);
         self.state.skipped = Some(Box::new(Skipped {
             header,
             bytes: size,
@@ -100,25 +112,31 @@ impl Turn<'_> {
         (0, Flow::Closed)
     }
 
-    /// Awaits a long `setWatches` request, and checks it in portions, without the lock of the tree.
-    fn long_watches<'b>(&mut self, op: OpCode, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
+    /// Continues with a request above `jute.maxbuffer` once it has arrived.
+    fn await_long<'b>(&self, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
         if !self.admit_size(size) {
             return Break((0, Flow::Closed));
         }
         // The client's pings wait behind this request.
         self.handle.touch(self.now);
-        let Ok(Some(frame)) = RequestFrame::first(bytes, size) else {
-            return Break((0, Flow::Read));
-        };
-        if self.state.next_watch.is_checked() {
+        match RequestFrame::first(bytes, size) {
+            Ok(Some(frame)) => Continue(frame),
+            _ => Break((0, Flow::Read)),
+        }
+    }
+
+    /// Awaits a long `setWatches` request, and checks it in portions, without the lock of the tree.
+    fn long_watches<'b>(&mut self, op: OpCode, bytes: &'b [u8], size: usize) -> ControlFlow<Handled, RequestFrame<'b>> {
+        let frame = self.await_long(bytes, size)?;
+        if self.state.watch_position().is_checked() {
             return Continue(frame);
         }
-        let lost = LostWatches::from(op, frame.body, self.state.next_watch);
+        let lost = LostWatches::from(op, frame.body, self.state.watch_position());
         let Ok(position) = lost.and_then(|lost| lost.check_portion(CHECKED_PER_TURN)) else {
             tracing::debug!(target: LOG_TARGET, peer = %self.conn.peer, "connection closed: a long setWatches request is malformed");
             return Break((0, Flow::Closed));
         };
-        self.state.next_watch = position;
+        self.state.next_watch = Some(Box::new(position));
         self.conn.is_choked.store(true, Ordering::Release);
         Break((0, Flow::Wait))
     }
@@ -152,16 +170,8 @@ impl Turn<'_> {
         };
         let (zxid, error) = (held.replica.tree().last_zxid(), ErrorCode::BadArguments);
         self.count_refusal(&mut held.queue, header, bytes, zxid, 0);
-        held.queue
-            .rope
-            .reply(ReplyHeader::error(header.xid, zxid, error), |out| {
-                // The C client's `zoo_multi` reads results even after an error. It aborts without any, and reports success
-                // if none has failed. Source: `process_sync_completion`.
-                if header.op == OpCode::Multi.code() {
-                    encode_multi_error(error.code(), out);
-                    MultiHeader::END.encode(out);
-                }
-            });
+        let reply = ReplyHeader::error(header.xid, zxid, error);
+        encode_refusal(self.conn, header.op, reply, &mut held.queue.rope);
         self.state.skipped = None;
         Flow::Read
     }
@@ -194,10 +204,14 @@ pub(super) fn path_of_long_reply(tree: &Tree, request: &RequestFrame<'_>) -> Opt
     let Ok(Request::MultiRead(multi)) = Request::decode(op, request.body) else {
         return path_in_head(op, request.body).map(Into::into);
     };
-    let sizes = multi.ops.iter().filter_map(|element| match element {
-        MultiOp::GetData { path } => Some((tree.node(path)?.data().len(), path)),
-        MultiOp::GetChildren { path } => Some((tree.node(path)?.children_count() as usize * NAME_BYTES, path)),
-        _ => None,
+    let sizes = multi.ops.iter().filter_map(|element| {
+        let node = tree.node(element.path())?;
+        let bytes = match element.op() {
+            OpCode::Exists => 0,
+            OpCode::GetData => node.data().len(),
+            _ => node.children_count() as usize * NAME_BYTES,
+        };
+        Some((bytes, element.path()))
     });
-    sizes.max().map(|(_, path)| path.clone().into_owned())
+    sizes.max().map(|(_, path)| path.to_owned())
 }

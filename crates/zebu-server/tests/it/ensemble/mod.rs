@@ -1,10 +1,12 @@
 //! Tests several servers in one process, from their clients' point of view.
 
 mod catching_up;
+mod extensions;
 mod full_disk;
 mod holding;
 mod hostile;
 mod identity;
+mod linearizable;
 mod local;
 mod measurements;
 pub(crate) mod members;
