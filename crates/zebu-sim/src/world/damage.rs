@@ -292,11 +292,12 @@ impl Ensemble {
         process.is_some_and(|process| process.driver.member().peer().is_damaged())
     }
 
-    /// Returns whether a server has chosen a leader to follow.
+    /// Returns whether a server has opened a connection to the leader that it has chosen.
     #[must_use]
-    pub fn has_leader(&self, index: usize) -> bool {
-        let process = self.world.servers[index].process.as_ref();
-        process.is_some_and(|process| process.driver.member().peer().as_learner().is_some())
+    pub fn has_reached_leader(&self, index: usize) -> bool {
+        let server = &self.world.servers[index];
+        let is_learner = |process: &Process| process.driver.member().peer().as_learner().is_some();
+        server.process.as_ref().is_some_and(is_learner) && server.leader_link.is_some()
     }
 
     /// Adds a node to the tree of an idle server behind its back, as bad memory might. From now on, the scenario itself

@@ -259,7 +259,9 @@ fn a_follower_that_has_not_accepted_the_epoch_is_no_witness_for_its_leader() {
         ensemble.start(0)?;
         ensemble.run_for(seed * 100)?;
         ensemble.start(1)?;
-        run_until(&mut ensemble, |ensemble| ensemble.has_leader(1))?;
+        // On an open connection, server 1 waits for the epoch for a second or more. If it could not connect, it would
+        // give up after 400 ms, before server 0 counts any of its notifications.
+        run_until(&mut ensemble, |ensemble| ensemble.has_reached_leader(1))?;
         ensemble.block(1, leader);
         ensemble.run_for(2400)?;
         require!(ensemble.is_damaged(0));
