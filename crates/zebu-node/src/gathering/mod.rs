@@ -30,8 +30,9 @@ const SCORE_EXPECTED: u8 = 4;
 const SCORE_OF_MISS: u8 = 3;
 /// A steady client stays expected after two misses, such as those of a garbage collection.
 const SCORE_MAX: u8 = SCORE_EXPECTED + 2 * SCORE_OF_MISS;
-/// Most sessions that are remembered. So many cannot come back within one sync.
-const WRITERS_MAX: usize = 2048;
+/// Most sessions that are remembered. Far fewer are worth waiting for. The table stays when its sessions become idle, and
+/// with this number it never has more than 2,048 slots.
+const WRITERS_MAX: usize = 896;
 /// A full table forgets the sessions that have not written for this long.
 const FORGOTTEN_AFTER_NS: u64 = 10 * SYNC_NS_MAX;
 

@@ -129,6 +129,8 @@ fn slow_client_does_not_hold_up_prompt_ones() {
     assert!(with.writes(..8) * 100 >= without.writes(..) * 97);
 }
 
+/// The worst case keeps 96 %: 32 clients of three servers, with syncs of 500 µs. Their replies alone take a whole sync, so
+/// one group is about as good as two, and each wait on a wrong prediction is a loss. All other cases keep 98 % or more.
 #[test]
 fn no_load_of_waiting_clients_loses_more_than_a_twentieth() {
     for sync_ns in [150 * US, 500 * US, 2 * MS] {
@@ -152,6 +154,7 @@ fn no_load_of_waiting_clients_loses_more_than_a_twentieth() {
     }
 }
 
+/// The same close call with syncs of 2 ms. The three settings keep 100, 96 and 99 %.
 #[test]
 fn clients_that_need_a_whole_sync_to_come_back_lose_little() {
     for servers in [&ALONE[..], &THREE, &[ALONE[0], server(2 * MS, MS), server(2 * MS, MS)]] {
@@ -213,4 +216,20 @@ fn transaction_of_the_server_itself_closes_the_batch() {
         gathering.decide(txns, now_ns);
         assert_eq!(gathering.until_ns().is_some(), waits);
     }
+}
+
+#[test]
+fn sessions_that_write_once_leave_little_memory_and_room_for_a_prompt_client() {
+    let (mut gathering, mut now_ns) = (Gathering::new(Some(0)), 0);
+    let mut write = |session, zxid, sync_ns| {
+        now_ns += 10 * US;
+        gathering.add(write_of(session, zxid, now_ns));
+        gathering.close(Zxid(zxid), now_ns);
+        now_ns += sync_ns;
+        gathering.commit(Zxid(zxid), now_ns);
+    };
+    (1..=20_000).for_each(|zxid| write(-zxid, zxid, 20 * US));
+    (20_001..=20_300).for_each(|zxid| write(1, zxid, MS));
+    assert!(gathering.writers.allocation_size() <= 140_000);
+    assert_eq!(gathering.expected.len(), 1);
 }
