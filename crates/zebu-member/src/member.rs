@@ -476,6 +476,11 @@ impl<O: Outside> Member<O> {
             self.propose(out)?;
             self.forward(out);
             out.flush_links();
+            // The confirmation has closed the open batch, whose deadline would have caused the next turn.
+            if self.node.may_log() {
+                self.make_durable(out)?;
+                out.flush_links();
+            }
             self.commit(out)?;
         }
         self.watch_trees(out);

@@ -143,7 +143,7 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 46] = [
+    pub const ALL: [(&str, Self); 47] = [
         ("three", Self::DEFAULT),
         (
             "five-and-observers",
@@ -389,6 +389,15 @@ impl Plan {
                 strangers: 1,
                 has_leader_changes: false,
                 change_ms_max: Some(700),
+                ..Self::GATHERING
+            },
+        ),
+        (
+            "gathering-linearizable",
+            Self {
+                has_linearizable_reads: true,
+                has_keeper: true,
+                request_ms_max: 100,
                 ..Self::GATHERING
             },
         ),

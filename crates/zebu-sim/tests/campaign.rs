@@ -216,7 +216,12 @@ fn invariants_hold_with_queues_and_shortcuts() {
 
 #[test]
 fn invariants_hold_while_batches_wait_for_clients() {
-    for (name, seeds) in [("gathering", 20), ("gathering-changing", 15), ("gathering-alone", 15)] {
+    for (name, seeds) in [
+        ("gathering", 20),
+        ("gathering-changing", 15),
+        ("gathering-linearizable", 15),
+        ("gathering-alone", 15),
+    ] {
         let total = campaign(name, seeds);
         assert!(total.open_batches > seeds * 20, "{total:?}");
     }

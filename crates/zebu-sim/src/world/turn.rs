@@ -93,9 +93,23 @@ impl World {
         self.call(side, Driver::turn)?;
         let waits = |process: &mut Process| process.driver.node().batch_deadline_ns().is_some();
         self.report.open_batches += u64::from(self.process_of(side).is_some_and(waits));
+        self.check_closed_batch_is_logged(side)?;
         self.check_hold_is_bounded(side)?;
         self.schedule_wake(side)?;
         self.end_if_finished(side);
+        Ok(())
+    }
+
+    /// Checks that a turn leaves no closed batch beside an idle disk. No deadline or event would make the server log it.
+    fn check_closed_batch_is_logged(&mut self, side: Side) -> Outcome<()> {
+        let is_left = |process: &mut Process| {
+            let node = process.driver.node();
+            matches!(node.role(), NodeRole::Leading | NodeRole::Alone) && node.may_log()
+        };
+        if self.plan.has_prompt_clients && self.process_of(side).is_some_and(is_left) {
+            let sid = self.servers[side.server].sid;
+            return Err(self.violation(format!("server {sid} has closed a batch, and does not log it")));
+        }
         Ok(())
     }
 
