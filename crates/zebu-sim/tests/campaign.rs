@@ -247,6 +247,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 102195: the voters of a healthy winner never came at the same time.
 /// - 1322: a write arrived while its session ended in portions, and the checker did not know the refusal.
 /// - 238029: a stopping leader refused a waiting handshake after a waiting closeSession, which the checker had not seen.
+/// - 1181, 6694: a write took effect, but got the error for a late write with the same xid through an observer master.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -270,6 +271,8 @@ fn previously_failing_seeds_pass() {
         ("lasting-of-five", 102_195),
         ("queues-changing", 1322),
         ("held", 238_029),
+        ("keeper-with-observers", 1181),
+        ("keeper-with-observers", 6694),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -31,6 +31,8 @@ pub(super) struct Client<C> {
     pub(super) has_moved: bool,
     /// `false` if the connection has outlived a leader that did not record moves. Its client may have left long ago.
     pub(super) may_write: bool,
+    /// Whether the session had earlier connections, whose writes may still be on their way.
+    pub(super) is_resumed: bool,
 }
 
 impl<C> Client<C> {
@@ -147,6 +149,7 @@ impl<C: Connection> Clients<C> {
             is_cut_off: false,
             has_moved: false,
             may_write: true,
+            is_resumed: false,
         });
         let key = match self.free.pop() {
             Some(key) => {

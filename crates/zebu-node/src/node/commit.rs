@@ -312,6 +312,12 @@ impl<C: Connection> Common<C> {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
+            PendingKind::Forwarded(write)
+                if client.is_resumed && is_for_late_write(&record.txn, queued.op, &write.body) =>
+            {
+                client.has_moved = true;
+                outputs.close(&client.conn, Close::Now);
+            }
             PendingKind::Write(requested) => reply(&client.conn, &requested),
             PendingKind::Forwarded(write) => reply(&client.conn, &RequestedOps::of(queued.op, &write.body)),
             PendingKind::Read { .. }
@@ -436,6 +442,15 @@ pub(super) fn is_moved(txn: &Txn) -> bool {
         Txn::Multi(elements) => elements.iter().any(is_refused),
         txn => is_refused(txn),
     }
+}
+
+/// Returns whether `txn` is the error that an observer master causes for a late write, and not one that the forwarded
+/// request has earned. The late write may be that of an earlier connection with the same xid, so the request's own result
+/// is unknown.
+fn is_for_late_write(txn: &Txn, op: i32, body: &[u8]) -> bool {
+    matches!(txn, Txn::Error { err } if *err == ErrorCode::MarshallingError.code())
+        && !body.is_empty()
+        && op != OpCode::Reconfig.code()
 }
 
 /// Notifies the clients whose watches are triggered by a transaction.

@@ -121,6 +121,9 @@ impl<C: Connection> Common<C> {
         let session = handle.id();
         self.clients.close(session, outputs);
         let key = self.admit(conn, session);
+        if let Some(client) = self.clients.get_mut(key) {
+            client.is_resumed = true;
+        }
         if let (Some(resumption), Some(client)) = (resumption, self.clients.get_mut(key)) {
             client.since = client.since.max(resumption.since);
             // Without a record of the move, the next leader cannot know that this is the session's newest connection.

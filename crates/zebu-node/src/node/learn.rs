@@ -272,9 +272,8 @@ impl<C: Connection> Learning<C> {
     /// - If it was to another server, its writes arrive before the leader's reply to REVALIDATE. Only transactions that
     ///   arrive after that reply are matched.
     ///
-    /// One race remains. If the old server forwards a write after the leader has replied to REVALIDATE, the leader
-    /// rejects the write with an error transaction. A new request with the same xid may then receive that error instead
-    /// of its real result.
+    /// If the old server forwards a write after the leader has replied to REVALIDATE, the write is rejected with an error
+    /// transaction. A new request with the same xid is matched with that, so its connection is closed without a reply.
     pub(super) fn requester_of(&mut self, clients: &mut Clients<C>, record: &TxnRecord) -> Option<Requester> {
         self.creating.remove(&record.header.session);
         if let Some(left_behind) = self.left_behind.get_mut(&record.header.session)

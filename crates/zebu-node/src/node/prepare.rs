@@ -159,12 +159,13 @@ impl Deciding {
         let SessionRequest { session, .. } = *request;
         let op = OpCode::from_i32(request.op).ok_or(ErrorCode::Unimplemented)?;
         let is_live = common.clients.sessions.is_live(session);
+        let asked_by = Owner::Learner(learner);
         match op {
             OpCode::CreateSession if self.endings.contains(session) => return Err(ErrorCode::SessionExpired),
             OpCode::CreateSession => {
                 let timeout = request.body.first_chunk().ok_or(ErrorCode::MarshallingError)?;
                 let timeout_ms = i32::from_be_bytes(*timeout);
-                leading.owners.insert(session, Owner::Learner(learner));
+                leading.owners.insert(session, asked_by);
                 if is_live {
                     // The learner is asking to create a session that already exists. Leave the session unchanged, but
                     // still create a transaction, because the learner is waiting for one with this request's xid.
@@ -179,6 +180,13 @@ impl Deciding {
             // moved to this learner since the owner was recorded.
             OpCode::CloseSession => {}
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
+            // This comes before all other refusals. The session's new connection may have sent the same xid, and would take
+            // another error for the result of its own request.
+            _ if is_live && *leading.owners.entry(session).or_insert(asked_by) != asked_by => {
+                return Err(ErrorCode::SessionMoved);
+            }
+            // An observer master sends this in place of a late write. It must get its own error, for the same reason.
+            OpCode::Multi if request.body.is_empty() => {}
             _ if op.is_keeper_write() && !replica.has_keeper_writes() => return Err(ErrorCode::Unimplemented),
             // The leader cannot disconnect a learner's client, so it carries out the deletes that reach it.
             _ if common.refusal(replica.tree(), op, request.body) == Some(Refusal::Error) => {
@@ -187,12 +195,7 @@ impl Deciding {
             _ if is_partly_restored && disturbs_restore(op, request.body) => {
                 return Err(ErrorCode::NotReadOnly);
             }
-            _ => {
-                let asked_by = Owner::Learner(learner);
-                if is_live && *leading.owners.entry(session).or_insert(asked_by) != asked_by {
-                    return Err(ErrorCode::SessionMoved);
-                }
-            }
+            _ => {}
         }
         let write = None;
         self.decide(common, replica, None, Asked { request, op, write }, now)

@@ -662,10 +662,8 @@ impl World {
         match asked.what {
             What::Write { .. } if is_read_only && err != 0 => {}
             What::Write { data, .. } if self.room.was_short && err == ErrorCode::NotReadOnly.code() => {
-                // Check that the rejected write never takes effect. Skip clients that reuse xids after reconnecting,
-                // because they can receive an error that was meant for an earlier request with the same xid. See
-                // `Learning::requester_of` in `zebu-node`.
-                self.write_refused(asked.at, data.filter(|_| !restarts_xids(number)))?;
+                // Check that the rejected write never takes effect.
+                self.write_refused(asked.at, data)?;
             }
             What::Write { data, names_path } => {
                 let path = match names_path && err == 0 {
