@@ -11,6 +11,7 @@ mod deaf;
 mod descriptors;
 mod garbage;
 mod idle;
+mod long_replies;
 mod oversized;
 mod server;
 mod slow;
@@ -46,6 +47,7 @@ fn main() -> ExitCode {
         Trial::test("an_idle_session_takes_little_memory", idle::run),
         Trial::test("connections_leave_file_descriptors_for_the_log", descriptors::run),
         Trial::test("oversized_requests_take_no_memory", oversized::run),
+        Trial::test("reply_in_portions_has_a_bound_under_a_memory_limit", long_replies::run),
         Trial::test("all_attacks_at_once", attack::all_at_once),
     ];
     libtest_mimic::run(&arguments, tests).exit_code()

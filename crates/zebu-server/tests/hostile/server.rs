@@ -19,6 +19,8 @@ pub(crate) const FILES_VARIABLE: &str = "ZEBU_HOSTILE_FILES";
 
 /// Optional environment variable that sets the server's memory limit, in bytes.
 pub(crate) const MEMORY_VARIABLE: &str = "ZEBU_HOSTILE_MEMORY";
+/// If this variable is set, the server offers the extensions of ClickHouse Keeper.
+pub(crate) const KEEPER_VARIABLE: &str = "ZEBU_HOSTILE_KEEPER";
 
 /// Limit on the server's address space, far above what any attack should make it use.
 const ADDRESS_SPACE_MAX: u64 = 8 << 30;
@@ -40,6 +42,7 @@ pub(crate) fn serve(dir: &Path) -> ExitCode {
     if let Ok(bytes) = env::var(MEMORY_VARIABLE) {
         config.memory_limit_bytes = bytes.parse().ok();
     }
+    config.keeper_enabled = env::var_os(KEEPER_VARIABLE).is_some();
     if files.is_some() {
         // Force a new log file for every write, to test whether the server can still open files.
         config.storage.txn_log_size_limit_bytes = NonZeroU64::new(1);

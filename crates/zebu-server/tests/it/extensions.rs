@@ -414,19 +414,6 @@ fn large_multi_reads_are_answered_in_portions_once_the_flags_were_read() {
 }
 
 #[test]
-fn reply_in_portions_has_a_bound_under_a_memory_limit() {
-    let (_running, mut client) = start_with(|config| config.memory_limit_bytes = Some(256 << 20));
-    flags(&mut client);
-    client.create("/a", &[7; 7000]);
-    let gets = |count| Op::MultiRead(vec![Op::Get("/a".into()); count]);
-    assert_eq!(codes(&mut client, &gets(4000)), [-8]);
-    // A refused request must give its memory back.
-    for _ in 0..3 {
-        assert_eq!(codes(&mut client, &gets(2000)), [0; 2000]);
-    }
-}
-
-#[test]
 fn refused_multi_has_a_result_unless_its_client_has_asked_for_the_flags() {
     let oversized = Op::Multi(vec![Op::create("/a", vec![0; 2 << 20])]);
     let reserved = Op::Multi(vec![Op::create(FLAGS, b"")]);
