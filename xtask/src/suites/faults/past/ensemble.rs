@@ -108,7 +108,28 @@ impl Scene<'_> {
         for index in 0..MEMBERS {
             self.zebu(&format!("restore {} --data-dir {}/data", options(index), index + 1))?;
         }
+        // A Java server exits if the others have elected a leader whose zxid is below that of its only snapshot.
+        if self.ensemble.members()[0].program() != Product::Zebu {
+            let last = self.with_oldest_snapshot()?;
+            for index in (0..MEMBERS).filter(|index| *index != last) {
+                self.ensemble.member(index).start()?;
+            }
+            self.ensemble.wait_for_leader(PATIENCE)?;
+        }
         self.start()
+    }
+
+    /// Returns the index of the member whose snapshot has the lowest zxid.
+    fn with_oldest_snapshot(&self) -> Result<usize> {
+        let mut snapshots = Vec::new();
+        for (index, member) in self.ensemble.members().iter().enumerate() {
+            for entry in fs::read_dir(member.data().join("version-2"))? {
+                if let Some(zxid) = entry?.file_name().to_string_lossy().strip_prefix("snapshot.") {
+                    snapshots.push((u64::from_str_radix(zxid, 16)?, index));
+                }
+            }
+        }
+        Ok(snapshots.into_iter().min().context("no member has a snapshot")?.1)
     }
 
     fn expect_equal_trees(&self) -> Result<()> {
