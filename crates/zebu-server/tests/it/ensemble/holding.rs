@@ -25,9 +25,11 @@ fn start(observers: usize) -> Members {
 
 /// Stops all voters but one, and waits until that one has no leader.
 fn leave_alone(members: &mut Members, number: usize) {
-    (1..=3)
-        .filter(|other| *other != number)
-        .for_each(|other| members.stop(other));
+    // The leader stops last. A short-lived successor that `number` never follows would cost its clients their next write.
+    let leader = members.leader();
+    let mut others = Vec::from_iter((1..=3).filter(|other| *other != number));
+    others.sort_by_key(|other| *other == leader);
+    others.into_iter().for_each(|other| members.stop(other));
     until("the quorum is lost", || members.mode(number).is_none());
 }
 
