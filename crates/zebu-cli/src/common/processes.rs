@@ -81,7 +81,7 @@ pub(crate) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + S
     Ok(())
 }
 
-/// Returns whether the parent has told this process to ignore a signal.
+/// Returns whether this process ignores a signal, as it does with SIGHUP under `nohup`.
 pub(crate) fn is_ignored(signal: Signal) -> bool {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status

@@ -63,7 +63,7 @@ impl Replica {
         self.keeper.zone = availability_zone.into();
     }
 
-    /// Sets the length that clients are told as `max_request_size`.
+    /// Sets the value of `/keeper/max_request_size`.
     pub const fn announce_request_limit(&mut self, bytes: usize) {
         self.keeper.request_bytes_max = Some(bytes);
     }

@@ -139,7 +139,8 @@ fn show_progress(metrics: &Metrics, ended: &mpsc::Receiver<()>) {
     }
 }
 
-/// A client port tells neither how the quorum ports are protected, nor where a standalone server has its files.
+/// Refuses `-s`. A backup needs the TLS and SASL settings of the quorum ports, or the data directory of a standalone
+/// server. Only the `zoo.cfg` has these.
 fn refuse_server(_: &str) -> Result<String, &'static str> {
     Err(
         "a backup does not use the client port; name the zoo.cfg of a server with --config FILE, or copy nodes with zebu shell -s HOST:PORT export PATH",

@@ -96,7 +96,7 @@ impl Put {
                     result => return result.map(|stat| Some(stat.version)),
                 }
             }
-            // The node comes first, so that a value which the server refuses leaves no parents behind.
+            // Try the node before creating its parents. If the server refuses the value, nothing has been created.
             match create(client, full, value) {
                 Err(ClientError::Refused(ErrorCode::NoNode)) => create_parents(client, full)?,
                 Err(ClientError::Refused(code @ ErrorCode::NodeExists)) if !self.new => conflict = code,

@@ -50,7 +50,7 @@ pub(super) fn loss(survey: &Survey) -> Option<String> {
     })
 }
 
-/// Without a leader, a Java server tells nothing about its ensemble.
+/// Describes a lost quorum when the voters are unknown: a Java server without a leader does not report its members.
 fn without_voters(seen: &[Seen]) -> Option<String> {
     let names = |is_wanted: fn(&Seen) -> bool| {
         Vec::from_iter(

@@ -63,7 +63,7 @@ impl Turn<'_> {
         }
         let report = |excess, limit| {
             let path = path_in_head(op, &head[RequestHeader::BYTES..]);
-            // A copy asks for the limit in this way, and tells its user which node is too large.
+            // `import` tests the limit with a write to this path, which does not exist. It reports the real node itself.
             if (op, path.as_deref()) != (OpCode::SetData, Some(SIZE_PROBE_PATH)) {
                 self.report_oversized(excess, header.op, path.map(Into::into), [size, limit]);
             }
