@@ -23,7 +23,7 @@ const KEPT_EVENTS_MAX: usize = 4096;
 pub(crate) const BYTES_PER_REQUEST: usize = 64;
 /// An event with at most this many transactions may be handled directly by the thread that produced it (see
 /// [`Shortcut`]). Larger events go to the node thread, so that both threads can work in parallel.
-const SHORTCUT_TXNS_MAX: usize = 64;
+const SHORTCUT_TXNS_MAX: usize = 8;
 /// The node thread is woken at once for more requests than this, so that it works while the connection threads read.
 const QUIET_WORK_MAX: usize = 16;
 
