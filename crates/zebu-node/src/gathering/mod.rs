@@ -4,12 +4,14 @@
 //! wait for each reply then split into two groups, and each group sits out the sync of the other. So a batch stays open
 //! for *expected* clients: those that have lately sent each write soon after the reply to the one before.
 //!
-//! Waiting for a time `d` delays each of the `n` writes that are circulating, and saves a sync for the `k` expected ones
-//! that arrive meanwhile. The batch stays open while `d * n < k * sync` is predicted for some `k`. Clients that need longer
-//! than a sync to come back all together thus stay in two groups, which keeps processors and disk busy at the same time.
+//! Waiting for a time `d` delays each of the `n` writes that are circulating, and saves the [`Price`] of a batch, about
+//! one sync, for the `k` expected ones that arrive meanwhile. The batch stays open while `d * n < k * price` is predicted
+//! for some `k`. Clients that need longer than that to come back all together thus stay in two groups, which keeps
+//! processors and disk busy at the same time.
 //!
 //! Only speed depends on this module. All times are in nanoseconds of the monotonic clock.
 
+mod price;
 mod shortest;
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 use zebu_proto::{SessionId, Zxid};
 
+use self::price::Price;
 pub use self::shortest::Shortest;
 
 /// A slower sync counts as this long. The bound keeps all waits far below the timeouts of sessions and servers.
@@ -58,6 +61,7 @@ pub(crate) struct Gathering {
     committed_ns: u64,
     /// The time from closing a batch to its commit.
     round: Shortest,
+    price: Price,
     /// The part of a round that is spent on the network. No batch stays open while this is `None`.
     link_ns: Option<u64>,
 }
@@ -76,6 +80,7 @@ struct ClosedBatch {
     last: Zxid,
     /// Number of transactions that clients have asked for.
     txns: usize,
+    first_received_ns: u64,
     closed_ns: u64,
     has_waited: bool,
 }
@@ -117,6 +122,7 @@ impl Gathering {
             elsewhere: 0,
             committed_ns: 0,
             round: Shortest::default(),
+            price: Price::default(),
             link_ns,
         }
     }
@@ -139,6 +145,10 @@ impl Gathering {
         })
     }
 
+    fn price_ns(&self) -> u64 {
+        self.price.with(self.sync_ns()).min(SYNC_NS_MAX)
+    }
+
     /// Adds writes to the open batch.
     pub(crate) fn add(&mut self, writes: Writes) {
         let Writes {
@@ -152,7 +162,7 @@ impl Gathering {
         if self.writers.len() >= WRITERS_MAX && !self.writers.contains_key(&session) && !self.sweep(received_ns) {
             return;
         }
-        let sync_ns = self.sync_ns();
+        let price_ns = self.price_ns();
         let writer = self.writers.entry(session).or_default();
         if let Some(due_ns) = writer.due_ns.take()
             && self.expected.remove(&(due_ns, session))
@@ -160,7 +170,7 @@ impl Gathering {
             self.news_ns = self.news_ns.max(received_ns);
         }
         let return_ns = writer.answered_ns.take().and_then(|at| received_ns.checked_sub(at));
-        match return_ns.filter(|return_ns| writes.count == 1 && *return_ns < sync_ns) {
+        match return_ns.filter(|return_ns| writes.count == 1 && *return_ns < price_ns) {
             Some(return_ns) => {
                 writer.return_ns = match writer.score {
                     0 => return_ns,
@@ -198,44 +208,44 @@ impl Gathering {
     /// Decides whether the open batch waits. It has `txns` transactions. If some of them were not passed to
     /// [`Gathering::add`], they are the server's own work, which never waits.
     pub(crate) fn decide(&mut self, txns: usize, now_ns: u64) {
-        let sync_ns = self.sync_ns();
+        let price_ns = self.price_ns();
         while self
             .expected
             .first()
-            .is_some_and(|(due_ns, _)| due_ns + sync_ns / 2 < now_ns)
+            .is_some_and(|(due_ns, _)| due_ns + price_ns / 2 < now_ns)
         {
             self.expected.pop_first();
         }
         let may_wait = txns > 0 && txns == self.open.txns && !self.expected.is_empty();
-        self.open.until_ns = may_wait.then(|| self.end_of_wait(sync_ns, now_ns)).flatten();
+        self.open.until_ns = may_wait.then(|| self.end_of_wait(price_ns, now_ns)).flatten();
         self.open.has_waited |= self.open.until_ns.is_some();
     }
 
-    fn end_of_wait(&self, sync_ns: u64, now_ns: u64) -> Option<u64> {
+    fn end_of_wait(&self, price_ns: u64, now_ns: u64) -> Option<u64> {
         // Waiting costs nothing while the disks are busy.
-        let free_ns = self.disks_free_ns(sync_ns)?;
+        let free_ns = self.disks_free_ns()?;
         let expected = self.expected.len() as u64;
         let delayed = self.open.txns as u64 + expected.max(self.elsewhere as u64);
         // A close call is not worth the errors of the prediction, and the wake-ups.
-        let saving_ns = sync_ns * 7 / 8;
+        let saving_ns = price_ns * 7 / 8;
         let cost = |(due_ns, _): &(u64, SessionId)| due_ns.saturating_sub(now_ns.max(free_ns)).saturating_mul(delayed);
         let costs = self.expected.iter().map(cost);
         let affordable = costs.take_while(|cost| *cost < expected * saving_ns);
         let pays = affordable.zip(1..).any(|(cost, arrived)| cost < arrived * saving_ns);
         // If predictions fail, give up when even the arrival of all expected clients would no longer repay the silence.
         let ready_ns = free_ns.max(self.open.first_received_ns);
-        let until_ns = (ready_ns.max(self.news_ns) + sync_ns * expected / delayed).min(ready_ns + sync_ns);
+        let until_ns = (ready_ns.max(self.news_ns) + price_ns * expected / delayed).min(ready_ns + price_ns);
         (pays && now_ns < until_ns).then_some(until_ns)
     }
 
     /// Predicts when the disks are free. Returns `None` if proposals are queued behind a running sync: the next sync then
     /// begins in any case, and writes that were kept back would miss it.
-    fn disks_free_ns(&self, sync_ns: u64) -> Option<u64> {
+    fn disks_free_ns(&self) -> Option<u64> {
         let Some((first, last)) = self.closed.front().zip(self.closed.back()) else {
             return Some(self.committed_ns);
         };
         let began_ns = self.began_ns(first);
-        (last.closed_ns <= began_ns).then_some(began_ns + sync_ns)
+        (last.closed_ns <= began_ns).then_some(began_ns + self.sync_ns())
     }
 
     /// Returns when the sync of the oldest uncommitted batch began: not before the end of the one before it.
@@ -256,13 +266,14 @@ impl Gathering {
 
     /// Records that the open batch, which ends with `last`, is on its way to the disks.
     pub(crate) fn close(&mut self, last: Zxid, now_ns: u64) {
-        let OpenBatch { txns, has_waited, .. } = core::mem::take(&mut self.open);
-        self.elsewhere += txns;
+        let open = core::mem::take(&mut self.open);
+        self.elsewhere += open.txns;
         self.closed.push_back(ClosedBatch {
             last,
-            txns,
+            txns: open.txns,
+            first_received_ns: open.first_received_ns,
             closed_ns: now_ns,
-            has_waited,
+            has_waited: open.has_waited,
         });
         self.expect_after_running_sync();
     }
@@ -272,7 +283,7 @@ impl Gathering {
         let (Some(batch), Some(link_ns)) = (self.closed.back(), self.link_ns) else {
             return;
         };
-        let Some(free_ns) = self.disks_free_ns(self.sync_ns()) else {
+        let Some(free_ns) = self.disks_free_ns() else {
             return;
         };
         for (zxid, session) in self.unanswered.iter().take_while(|(zxid, _)| *zxid <= batch.last) {
@@ -291,9 +302,14 @@ impl Gathering {
         }
         if let Some(batch) = &newest {
             self.round.add(self.round_of(batch, now_ns));
+            if batch.has_waited {
+                self.price.fade();
+            } else if batch.txns > 0 && batch.first_received_ns <= self.committed_ns {
+                self.price.add(now_ns.saturating_sub(self.committed_ns), self.sync_ns());
+            }
             self.committed_ns = now_ns;
         }
-        let round_ns = self.round.get().unwrap_or(0);
+        let round_ns = self.round.get().unwrap_or(0) + self.price_ns() - self.sync_ns();
         while let Some((_, gone)) = self.away.pop_front_if(|(at, _)| *at + round_ns < now_ns) {
             self.elsewhere -= gone;
         }

@@ -233,3 +233,41 @@ fn sessions_that_write_once_leave_little_memory_and_room_for_a_prompt_client() {
     assert!(gathering.writers.allocation_size() <= 140_000);
     assert_eq!(gathering.expected.len(), 1);
 }
+
+/// Lets two clients take turns, each with its write ready before the other's commit. A sync takes 1 ms, and `gap_ns` lie
+/// between two syncs.
+fn taking_turns(gap_ns: u64) -> Gathering {
+    let (mut gathering, mut now_ns) = (Gathering::new(Some(0)), MS);
+    for zxid in 1..=60 {
+        gathering.add(write_of(zxid % 2, zxid, now_ns - 10 * US));
+        now_ns += gap_ns;
+        gathering.close(Zxid(zxid), now_ns);
+        now_ns += MS;
+        gathering.commit(Zxid(zxid), now_ns);
+    }
+    gathering
+}
+
+#[test]
+fn price_of_a_batch_includes_the_time_between_syncs_up_to_a_second_sync() {
+    for (gap_ns, price_us) in [(0, 1000), (600 * US, 1600), (50 * MS, 2000)] {
+        assert!((taking_turns(gap_ns).price_ns() / US).abs_diff(price_us) <= 1);
+    }
+    assert_eq!(expecting_one().0.price_ns(), MS, "an idle disk is not a slow one");
+}
+
+#[test]
+fn price_of_an_earlier_load_fades_while_batches_wait() {
+    let (mut gathering, mut now_ns) = (taking_turns(MS), 1000 * MS);
+    for round in 0..1000 {
+        for session in [0, 1] {
+            now_ns += 50 * US;
+            gathering.add(write_of(session, 61 + 2 * round + session, now_ns));
+            gathering.decide(usize::try_from(session + 1).unwrap(), now_ns);
+        }
+        gathering.close(Zxid(62 + 2 * round), now_ns);
+        now_ns += MS;
+        gathering.commit(Zxid(62 + 2 * round), now_ns);
+    }
+    assert!(gathering.price_ns() < MS + 50 * US, "{} ns", gathering.price_ns());
+}
