@@ -27,8 +27,6 @@ const REPLY_BYTES: usize = 128;
 const EXPECTED_REPLIES_MAX: usize = 128;
 /// The node thread itself writes to this many sockets. Waking the threads of so few connections would cost more.
 const WRITTEN_HERE_MAX: usize = 4;
-/// The same, if no request waits for the node thread. It would only sleep while the others write.
-const WRITTEN_WHEN_IDLE_MAX: usize = 32;
 
 /// Delivers the node thread's replies and watch events to clients. Queues them in each connection's outbox, and tracks
 /// which connections need to be flushed.
@@ -423,22 +421,13 @@ impl Replies {
         while let Some(incident) = self.long_replies.pop() {
             clients.oversized.report(incident, &self.shared.stats.requests);
         }
-        if self.writes_here() {
+        if self.noted.len() <= WRITTEN_HERE_MAX {
             self.noted
                 .drain(..)
                 .for_each(|conn| conn.send_noted(|outbox| outbox.flush_from_node(&clients.limits)));
         } else {
             clients.couriers.hand_over(&mut self.noted);
         }
-    }
-
-    /// Returns whether the node thread itself writes to the sockets of the noted connections.
-    fn writes_here(&self) -> bool {
-        // Only its own thread can write to a connection with TLS.
-        let are_plain = || self.noted.iter().all(|conn| conn.records.is_none());
-        let count = self.noted.len();
-        count <= WRITTEN_HERE_MAX
-            || count <= WRITTEN_WHEN_IDLE_MAX && are_plain() && !self.shared.queue.has_client_events()
     }
 }
 
