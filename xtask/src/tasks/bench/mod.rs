@@ -125,9 +125,9 @@ pub struct Options {
     /// Number of pairs of measurements (default: set by the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
     pairs: Option<u32>,
-    /// Number of pairs with a million znodes, which take a minute each (default: as --pairs)
+    /// Number of runs of the slow parts lives, transfer, stalls and observers (default: as --pairs)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    large_pairs: Option<u32>,
+    long_runs: Option<u32>,
     /// Length of each measurement under load, in seconds (default: set by the profile)
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=3600))]
     seconds: Option<u32>,
@@ -220,7 +220,7 @@ impl Plan {
             plan.empty_start_pairs = pairs;
             plan.life_pairs = pairs;
         }
-        plan.life_pairs = options.large_pairs.unwrap_or(plan.life_pairs);
+        plan.life_pairs = options.long_runs.unwrap_or(plan.life_pairs);
         plan.seconds = options.seconds.map_or(plan.seconds, f64::from);
         plan.failovers = options.failovers.unwrap_or(plan.failovers);
         plan
