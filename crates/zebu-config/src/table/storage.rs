@@ -8,7 +8,8 @@ use crate::model::sections::SnapshotCompression;
 use crate::table::value::{INT_MAX, LONG_MAX, Set, interval_in_hours};
 
 const MS: &str = "milliseconds";
-const FLUSH: &str = "a flush begins as soon as the last one has ended, and takes every write that has arrived by then";
+const FLUSH: &str =
+    "the server decides by itself when a flush begins, and each flush takes every write that has arrived by then";
 
 /// Maximum value in KiB. A larger value would overflow when converted to bytes.
 const KIB_MAX: u64 = LONG_MAX >> 10;
