@@ -14,13 +14,27 @@ use crate::terms::LearnerKind;
 
 /// How long the learners take to answer pings. The rest of the time from a proposal to its commit is a sync.
 #[derive(Debug, Default)]
-pub(crate) struct RoundTrips(BTreeMap<LearnerId, RoundTrip>);
+pub(crate) struct RoundTrips {
+    learners: BTreeMap<LearnerId, RoundTrip>,
+    /// No batch waits without this. A Java follower may begin a sync before it has read all proposals that were sent
+    /// together, and the clients of the first part would then be kept waiting for those of the second.
+    has_zebu_quorum: bool,
+}
+
+impl RoundTrips {
+    /// Returns the round trip to a learner, or with `None` to the leader itself, if batches may wait.
+    fn to(&self, learner: Option<LearnerId>) -> Option<u64> {
+        let time_ns = learner.map_or(Some(0), |id| self.learners.get(&id)?.time_ns.get());
+        time_ns.filter(|_| self.has_zebu_quorum)
+    }
+}
 
 #[derive(Debug, Default)]
 struct RoundTrip {
     /// When the oldest unanswered ping was sent, if it is timed.
     sent_ns: Option<u64>,
-    time_ns: Shortest,
+    /// Pings are rare, and until a longer round trip is noticed, it counts as a slow disk. So few samples are kept.
+    time_ns: Shortest<3>,
 }
 
 impl<O: Outside> Member<O> {
@@ -36,17 +50,26 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Like [`Member::ask_peer`], for the news that transactions are durable on some server. The clients for which the
-    /// open batch waits come back only after this news, so it must not close the batch.
+    /// Like [`Member::ask_peer`], for the news that transactions are durable on `learner`, or with `None` on this server.
+    /// The clients for which the open batch waits come back only after this news, so it must not close the batch.
     pub(crate) fn report_durable(
         &mut self,
         out: &mut O,
+        learner: Option<LearnerId>,
         act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>),
     ) -> Result<(), Stopped> {
+        let committed = self.node.committed_until();
         match self.may_keep_batch_open() {
-            true => self.notify_peer(out, act),
-            false => self.ask_peer(out, act),
+            true => self.notify_peer(out, act)?,
+            false => self.ask_peer(out, act)?,
         }
+        // This need not be one of the nearest servers: a far one decides while the disk of a near one is slow.
+        if let Duty::Leading(leading) = &self.duty
+            && self.node.committed_until() > committed
+        {
+            self.node.set_quorum_round_trip(leading.round_trips.to(learner));
+        }
+        Ok(())
     }
 
     /// Returns whether this server leads, and will still lead after any commit. A leadership must not end with
@@ -60,41 +83,35 @@ impl<O: Outside> Member<O> {
             && self.ending.is_none()
     }
 
-    /// Starts to time a ping. A Java follower is left out: it may begin a sync before it has read all proposals that
-    /// were sent together, and the clients of the first part would then be kept waiting for those of the second.
+    /// Starts to time a ping.
     pub(crate) fn ping_sent(&mut self, out: &mut O, id: LearnerId) {
         let (Duty::Leading(leading), Some(leader)) = (&mut self.duty, self.peer.as_leader()) else {
             return;
         };
-        if leader.unanswered_pings(id) == 1 && self.agreements.kind_of(id) != LearnerKind::Plain {
-            leading.round_trips.0.entry(id).or_default().sent_ns = Some(out.host().mono_ns());
+        if leader.unanswered_pings(id) == 1 {
+            leading.round_trips.learners.entry(id).or_default().sent_ns = Some(out.host().mono_ns());
         }
     }
 
-    /// Notes the answer to a ping, and tells the node the round trip to the nearest quorum of zebu servers.
+    /// Notes the answer to a ping, and whether zebu servers alone are a quorum.
     pub(crate) fn ping_answered(&mut self, out: &mut O, id: LearnerId) {
         let (Duty::Leading(leading), Some(leader)) = (&mut self.duty, self.peer.as_leader()) else {
             return;
         };
-        let trips = &mut leading.round_trips.0;
-        if let Some(trip) = trips.get_mut(&id)
+        let trips = &mut leading.round_trips;
+        if let Some(trip) = trips.learners.get_mut(&id)
             && let Some(sent_ns) = trip.sent_ns.take()
         {
             trip.time_ns.add(out.host().mono_ns().saturating_sub(sent_ns));
         }
-        trips.retain(|id, _| self.peer.has_learner(*id));
-        let timed = trips.iter().filter(|(id, _)| self.peer.is_synced(**id));
-        let timed = timed.filter_map(|(id, trip)| Some((trip.time_ns.get()?, leader.sid_of(*id)?)));
-        let voters = timed.filter(|(_, sid)| leader.members().is_voter(*sid));
-        let mut voters: Vec<_> = voters.chain([(0, self.config.sid)]).collect();
-        voters.sort_unstable();
-        let are_quorum = |count: &usize| {
-            let nearest = &voters[..*count];
-            leader
-                .members()
-                .all_quorums(|sid| nearest.iter().any(|(_, near)| *near == sid))
-        };
-        let farthest = (1..=voters.len()).find(are_quorum).map(|count| voters[count - 1].0);
-        self.node.set_quorum_round_trip(farthest);
+        trips.learners.retain(|id, _| self.peer.has_learner(*id));
+        // An observer's answer cannot change the quorum, and there may be many observers.
+        if leader.sid_of(id).is_some_and(|sid| leader.members().is_voter(sid)) {
+            let is_zebu =
+                |id: &LearnerId| self.peer.is_synced(*id) && self.agreements.kind_of(*id) != LearnerKind::Plain;
+            let ids = trips.learners.keys().copied().filter(is_zebu);
+            let sids = Vec::from_iter(ids.filter_map(|id| leader.sid_of(id)).chain([self.config.sid]));
+            trips.has_zebu_quorum = leader.members().all_quorums(|sid| sids.contains(&sid));
+        }
     }
 }

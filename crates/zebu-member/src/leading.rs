@@ -184,7 +184,7 @@ impl<O: Outside> Member<O> {
                     self.receive_from_observer(out, id, message)?
                 }
                 [message] if !is_ack(message) => self.learner_asked(out, id, message)?,
-                run => self.report_durable(out, |peer, now, effects| {
+                run => self.report_durable(out, Some(id), |peer, now, effects| {
                     for message in run {
                         peer.receive_from_learner(id, message, now, effects);
                     }

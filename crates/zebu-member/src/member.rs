@@ -358,7 +358,7 @@ impl<O: Outside> Member<O> {
         if let Some(contact) = &mut self.contact {
             contact.disk.logged(out.host().mono());
         }
-        self.report_durable(out, |peer, _, effects| peer.flushed(last, effects))
+        self.report_durable(out, None, |peer, _, effects| peer.flushed(last, effects))
     }
 
     /// Handles the result of reading this server's log in the background to bring a learner up to date. `part` holds

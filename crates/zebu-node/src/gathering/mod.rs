@@ -2,7 +2,8 @@
 //!
 //! If a sync begins the moment the last one ends, it just misses the clients that the last one has answered. Clients that
 //! wait for each reply then split into two groups, and each group sits out the sync of the other. So a batch stays open
-//! for *expected* clients: those that have lately sent each write soon after the reply to the one before.
+//! for *expected* clients: those that have lately sent each write soon after the reply to the one before. Only
+//! their writes wait, since only they gain from it. Any other transaction closes the batch.
 //!
 //! Waiting for a time `d` delays each of the `n` writes that are circulating, and saves the [`Price`] of a batch, about
 //! one sync, for the `k` expected ones that arrive meanwhile. The batch stays open while `d * n < k * price` is predicted
@@ -59,10 +60,10 @@ pub(crate) struct Gathering {
     elsewhere: usize,
     /// When a batch was last committed.
     committed_ns: u64,
-    /// The time from closing a batch to its commit.
-    round: Shortest,
+    /// The time from closing a batch to its commit, without the network.
+    sync: Shortest<8>,
     price: Price,
-    /// The part of a round that is spent on the network. No batch stays open while this is `None`.
+    /// The time that the last commit has spent on the network. No batch stays open while this is `None`.
     link_ns: Option<u64>,
 }
 
@@ -70,6 +71,8 @@ pub(crate) struct Gathering {
 struct OpenBatch {
     /// Number of transactions that clients have asked for.
     txns: usize,
+    /// Number of those that come from expected clients.
+    expected_txns: usize,
     first_received_ns: u64,
     /// Set while the batch waits for expected clients.
     until_ns: Option<u64>,
@@ -121,13 +124,14 @@ impl Gathering {
             away: VecDeque::new(),
             elsewhere: 0,
             committed_ns: 0,
-            round: Shortest::default(),
+            sync: Shortest::default(),
             price: Price::default(),
             link_ns,
         }
     }
 
-    /// Sets the time of a round trip to a quorum: 0 without an ensemble, and `None` if no batch may stay open.
+    /// Sets the round trip to the server whose sync has completed the latest commit: 0 if that is this server, and `None`
+    /// if no batch may stay open.
     pub(crate) const fn set_link(&mut self, link_ns: Option<u64>) {
         self.link_ns = link_ns;
     }
@@ -139,10 +143,7 @@ impl Gathering {
 
     /// Returns how long a sync takes on the disks that decide about commits. A leader's own disk may not be among them.
     fn sync_ns(&self) -> u64 {
-        let times = self.round.get().zip(self.link_ns);
-        times.map_or(0, |(round_ns, link_ns)| {
-            round_ns.saturating_sub(link_ns).min(SYNC_NS_MAX)
-        })
+        self.link_ns.and(self.sync.get()).unwrap_or(0).min(SYNC_NS_MAX)
     }
 
     fn price_ns(&self) -> u64 {
@@ -180,6 +181,9 @@ impl Gathering {
             }
             None => writer.score = writer.score.saturating_sub(SCORE_OF_MISS),
         }
+        if writer.score >= SCORE_EXPECTED {
+            self.open.expected_txns += writes.count;
+        }
         writer.last = writes.last;
         self.unanswered.push_back((writes.last, session));
     }
@@ -205,8 +209,8 @@ impl Gathering {
         self.writers.len() < WRITERS_MAX
     }
 
-    /// Decides whether the open batch waits. It has `txns` transactions. If some of them were not passed to
-    /// [`Gathering::add`], they are the server's own work, which never waits.
+    /// Decides whether the open batch waits. It has `txns` transactions, including the server's own work, which is not
+    /// passed to [`Gathering::add`].
     pub(crate) fn decide(&mut self, txns: usize, now_ns: u64) {
         let price_ns = self.price_ns();
         while self
@@ -216,7 +220,7 @@ impl Gathering {
         {
             self.expected.pop_first();
         }
-        let may_wait = txns > 0 && txns == self.open.txns && !self.expected.is_empty();
+        let may_wait = txns > 0 && txns == self.open.expected_txns && !self.expected.is_empty();
         self.open.until_ns = may_wait.then(|| self.end_of_wait(price_ns, now_ns)).flatten();
         self.open.has_waited |= self.open.until_ns.is_some();
     }
@@ -301,7 +305,9 @@ impl Gathering {
             newest = Some(batch);
         }
         if let Some(batch) = &newest {
-            self.round.add(self.round_of(batch, now_ns));
+            if let Some(link_ns) = self.link_ns {
+                self.sync.add(self.round_of(batch, now_ns).saturating_sub(link_ns));
+            }
             if batch.has_waited {
                 self.price.fade();
             } else if batch.txns > 0 && batch.first_received_ns <= self.committed_ns {
@@ -309,7 +315,7 @@ impl Gathering {
             }
             self.committed_ns = now_ns;
         }
-        let round_ns = self.round.get().unwrap_or(0) + self.price_ns() - self.sync_ns();
+        let round_ns = self.price_ns() + self.link_ns.unwrap_or(0);
         while let Some((_, gone)) = self.away.pop_front_if(|(at, _)| *at + round_ns < now_ns) {
             self.elsewhere -= gone;
         }

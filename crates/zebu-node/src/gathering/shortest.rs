@@ -1,16 +1,24 @@
 //! An estimate of how long something takes when nothing is in its way.
 
-const SAMPLES: usize = 8;
-
-/// The shortest of the last eight durations. A stall or a queue only ever lengthens a sample, and so has no effect.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Shortest {
+/// The shortest of the last `SAMPLES` durations. A stall or a queue only ever lengthens a sample, and so has no effect.
+#[derive(Clone, Copy, Debug)]
+pub struct Shortest<const SAMPLES: usize> {
     samples: [Option<u64>; SAMPLES],
     next: usize,
     shortest: Option<u64>,
 }
 
-impl Shortest {
+impl<const SAMPLES: usize> Default for Shortest<SAMPLES> {
+    fn default() -> Self {
+        Self {
+            samples: [None; SAMPLES],
+            next: 0,
+            shortest: None,
+        }
+    }
+}
+
+impl<const SAMPLES: usize> Shortest<SAMPLES> {
     /// Adds a duration, and forgets the oldest.
     pub fn add(&mut self, duration: u64) {
         self.samples[self.next] = Some(duration);

@@ -38,7 +38,8 @@ impl<C: Connection> Node<C> {
         }
     }
 
-    /// Tells a leader how long a round trip to a quorum takes. With `None`, as at first, no batch waits.
+    /// Tells a leader the round trip to the server that has completed the quorum for the latest commit. With `None`, as at
+    /// first, no batch waits.
     pub const fn set_quorum_round_trip(&mut self, round_trip_ns: Option<u64>) {
         if let Some(gathering) = self.gathering() {
             gathering.set_link(round_trip_ns);

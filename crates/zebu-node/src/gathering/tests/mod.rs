@@ -4,7 +4,7 @@ mod model;
 
 use alloc::vec;
 
-use self::model::{Counts, Habit, MS, Server, US, compare};
+use self::model::{Counts, Habit, MS, Server, US, compare, compare_for};
 use super::*;
 
 const fn server(sync_ns: u64, link_ns: u64) -> Server {
@@ -98,14 +98,34 @@ fn independent_arrivals_keep_their_median_and_their_tail() {
 }
 
 #[test]
-fn arrivals_beside_waiting_clients_lose_only_the_time_in_which_those_come_back() {
+fn arrivals_beside_waiting_clients_are_not_delayed() {
     for servers in [&ALONE[..], &THREE] {
-        let counts = compare(servers, &[[PROMPT; 8], [Habit::Arrives(16 * MS); 8]].concat());
-        assert!(gain(&counts) >= 130);
-        for percent in [50, 99] {
-            let [eager, patient] = counts.each_ref().map(|counts| counts.percentile(8, percent));
-            assert!(patient <= eager + 750 * US, "p{percent}: {patient} and {eager} ns");
+        // Each arrival costs the waiting clients a part of their gain.
+        for (mean_ns, least) in [(16 * MS, 100), (80 * MS, 125)] {
+            let counts = compare_for(3000, servers, &[[PROMPT; 8], [Habit::Arrives(mean_ns); 8]].concat());
+            assert!(gain(&counts) >= least, "{} %", gain(&counts));
+            for percent in [50, 99] {
+                let [eager, patient] = counts.each_ref().map(|counts| counts.percentile(8, percent));
+                // The 99th percentile of some hundred samples varies by several percent.
+                assert!(patient * 100 <= eager * 110, "p{percent}: {patient} and {eager} ns");
+            }
         }
+    }
+}
+
+#[test]
+fn long_link_is_not_taken_for_a_slow_disk_when_a_far_server_completes_the_quorum() {
+    let (near, slow, far) = (server(MS, 0), server(15 * MS, 0), server(MS, 10 * MS));
+    for servers in [[near, slow, far], [slow, near, far]] {
+        let counts = compare(
+            &servers,
+            &[waits(2 * MS), waits(3 * MS), waits(5 * MS), PROMPT].repeat(2),
+        );
+        assert!(
+            gain(&counts) >= 98 && counts[1].longest_wait_ns <= 3 * MS,
+            "{} %",
+            gain(&counts)
+        );
     }
 }
 
@@ -164,22 +184,23 @@ fn clients_that_need_a_whole_sync_to_come_back_lose_little() {
 
 #[test]
 fn wait_is_bounded_on_a_very_slow_disk() {
-    let [_, patient] = compare(&[server(100 * MS, 0)], &[PROMPT, waits(3 * MS), waits(40 * MS)]);
+    let [_, patient] = compare(&[server(100 * MS, 0)], &[PROMPT, waits(3 * MS), waits(8 * MS)]);
     assert!(
         patient.waits > 0 && patient.longest_wait_ns <= SYNC_NS_MAX,
         "{patient:?}"
     );
 }
 
-/// Returns the state after session 1 has become expected, with syncs of 1 ms, and the time of its last commit.
-fn expecting_one() -> (Gathering, u64) {
+/// Returns the state after sessions 1 and 2 have become expected, with syncs of 1 ms, and the time of the last commit.
+fn expecting_two() -> (Gathering, u64) {
     let (mut gathering, mut now_ns) = (Gathering::new(Some(0)), 0);
-    for zxid in 1..=9 {
+    for round in 1..=9 {
         now_ns += 100 * US;
-        gathering.add(write_of(1, zxid, now_ns));
-        gathering.close(Zxid(zxid), now_ns);
+        gathering.add(write_of(1, 2 * round - 1, now_ns));
+        gathering.add(write_of(2, 2 * round, now_ns));
+        gathering.close(Zxid(2 * round), now_ns);
         now_ns += MS;
-        gathering.commit(Zxid(zxid), now_ns);
+        gathering.commit(Zxid(2 * round), now_ns);
     }
     (gathering, now_ns)
 }
@@ -195,24 +216,34 @@ const fn write_of(session: i64, zxid: i64, received_ns: u64) -> Writes {
 
 #[test]
 fn client_that_stays_away_is_waited_for_once_and_for_half_a_sync() {
-    let (mut gathering, now_ns) = expecting_one();
-    gathering.add(write_of(2, 10, now_ns));
+    let (mut gathering, now_ns) = expecting_two();
+    gathering.add(write_of(2, 19, now_ns));
     gathering.decide(1, now_ns);
     assert_eq!(gathering.until_ns(), Some(now_ns + MS / 2));
     gathering.decide(1, now_ns + MS / 2);
     assert_eq!(gathering.until_ns(), None);
-    gathering.close(Zxid(10), now_ns + MS / 2);
-    gathering.commit(Zxid(10), now_ns + 2 * MS);
-    gathering.add(write_of(2, 11, now_ns + 2 * MS));
+    gathering.close(Zxid(19), now_ns + MS / 2);
+    gathering.commit(Zxid(19), now_ns + 2 * MS);
+    gathering.add(write_of(2, 20, now_ns + 2 * MS));
     gathering.decide(1, now_ns + 2 * MS);
     assert_eq!(gathering.until_ns(), None);
 }
 
 #[test]
 fn transaction_of_the_server_itself_closes_the_batch() {
-    let (mut gathering, now_ns) = expecting_one();
-    gathering.add(write_of(2, 10, now_ns));
+    let (mut gathering, now_ns) = expecting_two();
+    gathering.add(write_of(2, 19, now_ns));
     for (txns, waits) in [(1, true), (2, false)] {
+        gathering.decide(txns, now_ns);
+        assert_eq!(gathering.until_ns().is_some(), waits);
+    }
+}
+
+#[test]
+fn write_of_a_client_that_is_not_expected_closes_the_batch() {
+    let (mut gathering, now_ns) = expecting_two();
+    for (session, txns, waits) in [(2, 1, true), (3, 2, false)] {
+        gathering.add(write_of(session, 17 + session, now_ns));
         gathering.decide(txns, now_ns);
         assert_eq!(gathering.until_ns().is_some(), waits);
     }
@@ -253,7 +284,7 @@ fn price_of_a_batch_includes_the_time_between_syncs_up_to_a_second_sync() {
     for (gap_ns, price_us) in [(0, 1000), (600 * US, 1600), (50 * MS, 2000)] {
         assert!((taking_turns(gap_ns).price_ns() / US).abs_diff(price_us) <= 1);
     }
-    assert_eq!(expecting_one().0.price_ns(), MS, "an idle disk is not a slow one");
+    assert_eq!(expecting_two().0.price_ns(), MS, "an idle disk is not a slow one");
 }
 
 #[test]

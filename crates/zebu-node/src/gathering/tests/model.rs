@@ -80,6 +80,7 @@ struct Model<'a> {
     servers: &'a [Server],
     clients: &'a [Habit],
     gathering: Gathering,
+    is_patient: bool,
     events: BTreeMap<(u64, u64), Event>,
     serial: u64,
     random: u64,
@@ -99,15 +100,19 @@ struct Model<'a> {
 
 /// Runs the model without waiting batches, and with them. Clients are spread evenly over the servers.
 pub(super) fn compare(servers: &[Server], clients: &[Habit]) -> [Counts; 2] {
-    let mut links = Vec::from_iter(servers.iter().map(|server| server.link_ns));
-    links.sort_unstable();
+    compare_for(MEASURED_ROUNDS, servers, clients)
+}
+
+/// Like [`compare`], with a measurement of so many rounds.
+pub(super) fn compare_for(rounds: u64, servers: &[Server], clients: &[Habit]) -> [Counts; 2] {
     let last = servers[servers.len() - 1];
     let round_ns = last.sync_ns + last.link_ns;
-    [None, Some(links[links.len() / 2])].map(|link_ns| {
+    [false, true].map(|is_patient| {
         let model = Model {
             servers,
             clients,
-            gathering: Gathering::new(link_ns),
+            gathering: Gathering::new(None),
+            is_patient,
             events: BTreeMap::new(),
             serial: 0,
             random: 1,
@@ -126,7 +131,7 @@ pub(super) fn compare(servers: &[Server], clients: &[Habit]) -> [Counts; 2] {
                 ..Counts::default()
             },
         };
-        model.run((WARM_UP_ROUNDS + MEASURED_ROUNDS) * round_ns)
+        model.run((WARM_UP_ROUNDS + rounds) * round_ns)
     })
 }
 
@@ -145,6 +150,9 @@ impl Model<'_> {
             let ((now, _), event) = self.events.pop_first().expect("the load never stalls");
             self.now = now;
             self.handle(&event);
+            if let Event::Acknowledged(server, _) = event {
+                self.commit(server);
+            }
             self.turn();
         }
         assert!(self.gathering.writers.len() <= WRITERS_MAX);
@@ -208,7 +216,6 @@ impl Model<'_> {
     }
 
     fn turn(&mut self) {
-        self.commit();
         let is_early = self.servers.len() == 1 && self.committed < self.closed;
         let txns = if is_early { 0 } else { self.prepared - self.closed };
         self.gathering.decide(usize::try_from(txns).unwrap(), self.now);
@@ -241,10 +248,14 @@ impl Model<'_> {
         }
     }
 
-    fn commit(&mut self) {
+    /// Commits what the acknowledgement of `server` completes.
+    fn commit(&mut self, server: usize) {
         let mut acknowledged = Vec::from_iter(self.logs.iter().map(|log| log.acknowledged));
         acknowledged.sort_unstable();
         let committed = acknowledged[acknowledged.len() / 2];
+        if self.is_patient && committed > self.committed {
+            self.gathering.set_link(Some(self.servers[server].link_ns));
+        }
         self.gathering.commit(Zxid(committed), self.now);
         for _ in core::mem::replace(&mut self.committed, committed)..committed {
             let (client, arrived) = self.in_flight.pop_front().unwrap();
