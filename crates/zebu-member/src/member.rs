@@ -471,12 +471,14 @@ impl<O: Outside> Member<O> {
         // Send acknowledgements and commits now, so that other servers do not wait while this one applies transactions.
         out.flush_links();
         self.commit(out)?;
-        // This turn may have ended a confirmation, and no event would begin the next one.
-        if self.confirm_reads(out) {
+        // No event would continue what this turn has left: the next confirmation after one that has ended, or the first
+        // transactions of a leadership that has begun.
+        let has_new_batch = |node: &Node<_>| node.role() == NodeRole::Leading && node.may_log();
+        if self.confirm_reads(out) || has_new_batch(&self.node) {
             self.propose(out)?;
             self.forward(out);
             out.flush_links();
-            // The confirmation has closed the open batch, whose deadline would have caused the next turn.
+            // Proposing has closed the open batch, whose deadline would have caused the next turn.
             if self.node.may_log() {
                 self.make_durable(out)?;
                 out.flush_links();

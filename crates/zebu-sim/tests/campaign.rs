@@ -261,6 +261,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 1322: a write arrived while its session ended in portions, and the checker did not know the refusal.
 /// - 238029: a stopping leader refused a waiting handshake after a waiting closeSession, which the checker had not seen.
 /// - 1181, 6694: a write took effect, but got the error for a late write with the same xid through an observer master.
+/// - 10000: a new leader left its first transactions unproposed until the next event.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -286,6 +287,7 @@ fn previously_failing_seeds_pass() {
         ("held", 238_029),
         ("keeper-with-observers", 1181),
         ("keeper-with-observers", 6694),
+        ("gathering-changing", 10_000),
     ] {
         run(seed, plan(name)).unwrap();
     }
