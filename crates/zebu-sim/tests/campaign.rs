@@ -262,6 +262,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 238029: a stopping leader refused a waiting handshake after a waiting closeSession, which the checker had not seen.
 /// - 1181, 6694: a write took effect, but got the error for a late write with the same xid through an observer master.
 /// - 10000: a new leader left its first transactions unproposed until the next event.
+/// - 10679, 11219: in every round, a server decided before it had heard the better vote of a voter that was being added.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -288,6 +289,8 @@ fn previously_failing_seeds_pass() {
         ("keeper-with-observers", 1181),
         ("keeper-with-observers", 6694),
         ("gathering-changing", 10_000),
+        ("gathering-changing", 10_679),
+        ("gathering-changing", 11_219),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -667,9 +667,10 @@ impl Election {
                 decision
             });
         }
+        // The voters of a reported change are in no quorum of this server, but one of them may be the better candidate.
         let is_unanimous = self
             .members
-            .voters()
+            .known_voters()
             .into_iter()
             .all(|sid| agrees(sid) || self.unreachable.contains(&sid));
         if is_unanimous {

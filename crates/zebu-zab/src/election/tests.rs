@@ -89,6 +89,24 @@ fn an_election_does_not_wait_for_unreachable_voters() {
 }
 
 #[test]
+fn an_election_waits_for_the_vote_of_a_voter_that_a_reported_change_adds() {
+    let mut members = Members::dynamic(members().committed().clone(), None);
+    let mut next = QuorumConfig::clone(members.committed());
+    next.add("server.4", "h:2004:3004").unwrap();
+    next.add("version", "3c").unwrap();
+    assert!(members.record_reported(&Arc::new(next)));
+    let mut election = Election::new(Sid(1), members, ElectionTimes::default(), standing(50));
+    let mut out = Vec::new();
+    election.look(standing(50), Millis(0), &mut out);
+    let mut hear = |from, leader| {
+        let notification = says(PeerState::Looking, vote(leader, 60), 1);
+        election.receive(Sid(from), &notification, Millis(1), &mut out)
+    };
+    assert_eq!([hear(3, 3), hear(2, 3), hear(4, 4), hear(3, 4)], [None; 4]);
+    assert_eq!(hear(2, 4), Some(Decision::Learn { leader: Sid(4) }));
+}
+
+#[test]
 fn a_later_round_restarts_the_count_and_an_earlier_one_is_answered() {
     let (mut election, mut out) = (looking(), Vec::new());
     let worse = says(PeerState::Looking, vote(3, 40), 5);
