@@ -172,7 +172,9 @@ impl<O: Outside> Member<O> {
         }
         out.note(Event::Serving(epoch));
         self.unpark_requests(out);
-        self.release_early_clients(out);
+        if !self.doubts_own_leadership(out.host().mono()) {
+            self.release_early_clients(out);
+        }
     }
 
     fn serve(

@@ -263,6 +263,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 1181, 6694: a write took effect, but got the error for a late write with the same xid through an observer master.
 /// - 10000: a new leader left its first transactions unproposed until the next event.
 /// - 10679, 11219: in every round, a server decided before it had heard the better vote of a voter that was being added.
+/// - 20695: a new leader read the acknowledgement of `NEWLEADER` after a long pause, and resumed an expired session.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -291,6 +292,7 @@ fn previously_failing_seeds_pass() {
         ("gathering-changing", 10_000),
         ("gathering-changing", 10_679),
         ("gathering-changing", 11_219),
+        ("gathering-changing", 20_695),
     ] {
         run(seed, plan(name)).unwrap();
     }

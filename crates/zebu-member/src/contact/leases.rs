@@ -2,7 +2,7 @@
 
 use zebu_node::{Confirmation, Host as _, LearnerKey, REPORT_GAP_MS_MAX};
 use zebu_proto::Millis;
-use zebu_zab::LearnerId;
+use zebu_zab::{Leader, LearnerId};
 
 use crate::fault::Fault;
 use crate::member::{Duty, Member};
@@ -23,7 +23,10 @@ impl<O: Outside> Member<O> {
         self.close_lapsed(out, now);
         match role {
             MemberRole::ReadOnly | MemberRole::Looking => self.confirm(out, None),
-            MemberRole::Leader => self.confirm(out, Some(now)),
+            MemberRole::Leader => {
+                let sent_at = self.peer.as_leader().and_then(Leader::history_sent_at);
+                self.confirm(out, Some(sent_at.unwrap_or(now)));
+            }
             // The leader may have counted the timeouts of held clients for a while, and has no report of them yet.
             MemberRole::Follower | MemberRole::Observer if self.node.has_connections() => {}
             MemberRole::Follower | MemberRole::Observer => self.confirm_without_beats(out, now),
@@ -153,7 +156,12 @@ impl<O: Outside> Member<O> {
 
     /// Returns whether this server leads, but has not heard from a quorum lately, for example after a pause.
     pub(crate) fn doubts_own_leadership(&self, now: Millis) -> bool {
-        let is_overdue = self.contact.as_ref().is_some_and(|contact| contact.is_overdue(now));
-        self.role == MemberRole::Leader && is_overdue && !self.has(Fault::TrustsOwnLeadership)
+        let Some(contact) = self.contact.as_ref().filter(|_| self.role == MemberRole::Leader) else {
+            return false;
+        };
+        // After a long synchronization, the lease of a short session would be over before the first pings are answered.
+        let is_new = self.peer.as_leader().and_then(Leader::confirmed_at).is_none();
+        let has_lapsed = is_new && contact.first_lapse().is_some_and(|at| at <= now);
+        (contact.is_overdue(now) || has_lapsed) && !self.has(Fault::TrustsOwnLeadership)
     }
 }

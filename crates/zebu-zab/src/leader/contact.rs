@@ -15,6 +15,15 @@ impl Leader {
         self.confirmed_at
     }
 
+    /// Returns when this server sent the oldest `NEWLEADER` that a voter has acknowledged, or `None` if it leads alone.
+    /// The acknowledgements prove nothing about a later time, because they may have been under way for long.
+    #[must_use]
+    pub fn history_sent_at(&self) -> Option<Millis> {
+        let learners = self.learners.values();
+        let voters = learners.filter(|learner| learner.is_synced() && !learner.is_observer);
+        voters.map(|learner| learner.history_sent_at).min()
+    }
+
     /// Returns the number of pings to which a learner still owes an answer.
     #[must_use]
     pub fn unanswered_pings(&self, id: LearnerId) -> usize {

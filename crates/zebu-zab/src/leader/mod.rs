@@ -154,6 +154,8 @@ struct Learner {
     /// Last zxid of the history sent to the learner during synchronization. Later transactions are forwarded as new
     /// proposals. The learner's acknowledgement of `NEWLEADER` covers everything up to this zxid.
     history_end: Zxid,
+    /// When `NEWLEADER` was sent to the learner.
+    history_sent_at: Millis,
     /// Progress of sending the history to the learner. `None` once the learner has acknowledged the history.
     catch_up: Option<CatchUp>,
     /// Configuration changes committed while the learner was synchronizing. Each entry is the change's zxid and the
@@ -466,6 +468,7 @@ impl Leader {
             deadline: now.plus(self.times.init_ms()).plus(self.times.sync_ms()),
             unacked: None,
             pings: VecDeque::new(),
+            history_sent_at: Millis(0),
             answered_round: 0,
             history_end: Zxid::ZERO,
             catch_up: None,

@@ -105,6 +105,7 @@ impl Leader {
         learner.stage = Stage::Syncing;
         let is_observer = learner.is_observer;
         learner.history_end = self.history.last();
+        learner.history_sent_at = now;
         if let Some(sid) = learner.sid.filter(|sid| self.members.is_voter(*sid)) {
             self.logged_after.insert(sid, learner.history_end);
         }
