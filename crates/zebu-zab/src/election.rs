@@ -672,7 +672,7 @@ impl Election {
             .members
             .known_voters()
             .into_iter()
-            .all(|sid| agrees(sid) || self.unreachable.contains(&sid));
+            .all(|sid| sid == self.me || agrees(sid) || self.unreachable.contains(&sid));
         if is_unanimous {
             return Some(self.decide(Outcome::Voted));
         }

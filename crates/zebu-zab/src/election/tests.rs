@@ -107,6 +107,21 @@ fn an_election_waits_for_the_vote_of_a_voter_that_a_reported_change_adds() {
 }
 
 #[test]
+fn a_voter_that_only_a_reported_change_adds_does_not_wait_for_its_own_vote() {
+    let mut members = Members::dynamic(members().committed().clone(), None);
+    let mut next = QuorumConfig::clone(members.committed());
+    next.add("server.4", "h:2004:3004").unwrap();
+    next.add("version", "3c").unwrap();
+    assert!(members.record_reported(&Arc::new(next)));
+    let mut election = Election::new(Sid(4), members, ElectionTimes::default(), standing(50));
+    let mut out = Vec::new();
+    election.look(standing(50), Millis(0), &mut out);
+    let for_three = says(PeerState::Looking, vote(3, 60), 1);
+    let decisions = [3, 2, 1].map(|from| election.receive(Sid(from), &for_three, Millis(1), &mut out));
+    assert_eq!(decisions, [None, None, Some(Decision::Learn { leader: Sid(3) })]);
+}
+
+#[test]
 fn a_later_round_restarts_the_count_and_an_earlier_one_is_answered() {
     let (mut election, mut out) = (looking(), Vec::new());
     let worse = says(PeerState::Looking, vote(3, 40), 5);
