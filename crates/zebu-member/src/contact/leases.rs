@@ -4,6 +4,7 @@ use zebu_node::{Confirmation, Host as _, LearnerKey, REPORT_GAP_MS_MAX};
 use zebu_proto::Millis;
 use zebu_zab::{Leader, LearnerId};
 
+use super::Contact;
 use crate::fault::Fault;
 use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
@@ -156,12 +157,18 @@ impl<O: Outside> Member<O> {
 
     /// Returns whether this server leads, but has not heard from a quorum lately, for example after a pause.
     pub(crate) fn doubts_own_leadership(&self, now: Millis) -> bool {
-        let Some(contact) = self.contact.as_ref().filter(|_| self.role == MemberRole::Leader) else {
-            return false;
-        };
-        // After a long synchronization, the lease of a short session would be over before the first pings are answered.
-        let is_new = self.peer.as_leader().and_then(Leader::confirmed_at).is_none();
-        let has_lapsed = is_new && contact.first_lapse().is_some_and(|at| at <= now);
-        (contact.is_overdue(now) || has_lapsed) && !self.has(Fault::TrustsOwnLeadership)
+        let is_overdue = self.contact.as_ref().is_some_and(|contact| contact.is_overdue(now));
+        let is_unsure = is_overdue || self.awaits_first_pings(now);
+        self.role == MemberRole::Leader && is_unsure && !self.has(Fault::TrustsOwnLeadership)
+    }
+
+    /// Returns whether this is a new leader that has sent `NEWLEADER` too long ago for the lease of a short session.
+    pub(super) fn awaits_first_pings(&self, now: Millis) -> bool {
+        let is_new = self
+            .peer
+            .as_leader()
+            .is_some_and(|leader| leader.confirmed_at().is_none());
+        let first_lapse = self.contact.as_ref().and_then(Contact::first_lapse);
+        is_new && first_lapse.is_some_and(|at| at <= now)
     }
 }

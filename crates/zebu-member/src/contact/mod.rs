@@ -340,7 +340,9 @@ impl<O: Outside> Member<O> {
         };
         let Some(Signal::Beat(Beat { limit_ms, time })) = signal else {
             if contact.leader.is_none() {
-                // Such a leader says neither whether it hears this server, nor whether it has a quorum.
+                // Such a leader says neither whether it hears this server, nor whether it has a quorum. Its ping may
+                // have waited through a pause of this server, so it must not revive a lease that has ended.
+                self.close_lapsed(out, now);
                 self.confirm_without_beats(out, now);
             }
             return false;
@@ -440,6 +442,8 @@ impl<O: Outside> Member<O> {
                 true => contact.confirmation_for_observer(link, own),
                 // No other leader can be elected without one of the two.
                 false if self.is_quorum_with(id) => link.reports.back().map(|(time, _)| *time),
+                // The learner has just begun its leases, and would end them again.
+                false if self.awaits_first_pings(out.host().mono()) => None,
                 false => link.confirmation(own),
             });
             Some(confirmation.unwrap_or(Millis(0)))

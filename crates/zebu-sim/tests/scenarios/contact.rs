@@ -34,18 +34,24 @@ fn silent_leader_is_replaced_long_before_the_sync_limit() {
     }
 }
 
+/// Returns an ensemble of three in which server 0 follows a Java leader, server 2.
+fn led_by_java(seed: u64) -> Result<Ensemble, Violation> {
+    let mut ensemble = Ensemble::new(seed, plan(3));
+    for index in 0..3 {
+        ensemble.start(index)?;
+    }
+    ensemble.recover()?;
+    (0..3).for_each(|index| ensemble.crash(index, false));
+    ensemble.start_java(2)?;
+    ensemble.start(0)?;
+    assert_eq!(ensemble.leader()?, 2);
+    Ok(ensemble)
+}
+
 #[test]
 fn limit_for_silence_does_not_apply_to_a_java_leader() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::new(seed, plan(3));
-        for index in 0..3 {
-            ensemble.start(index)?;
-        }
-        ensemble.recover()?;
-        (0..3).for_each(|index| ensemble.crash(index, false));
-        ensemble.start_java(2)?;
-        ensemble.start(0)?;
-        assert_eq!(ensemble.leader()?, 2);
+        let mut ensemble = led_by_java(seed)?;
         ensemble.run_for(500)?;
         let settles = ensemble.report().settles;
         ensemble.pause(2, SILENCE_MS + 500);
@@ -171,4 +177,28 @@ fn pings_of_a_leader_without_a_quorum_renew_no_lease() {
         ensemble.recover().map(|_| ())
     };
     holds(plan(5), scenario, &[Bug::PingsTrusted]);
+}
+
+/// The ping is on its way when the pause begins, so the server reads it before it looks at its timers.
+#[test]
+fn ping_of_a_java_leader_that_is_read_after_a_pause_revives_no_lease() {
+    with_seeds(|seed| {
+        let mut ensemble = led_by_java(seed)?;
+        ensemble.start(1)?;
+        let holder = ensemble.client(0, 600);
+        ensemble.until_connected(holder)?;
+        ensemble.lengthen_links(150);
+        for _ in 0..10 {
+            ensemble.ask(holder, &[Op::Get("/lock")]);
+            ensemble.run_for(50)?;
+        }
+        require_eq!(ensemble.answers(holder).len(), 10);
+        ensemble.pause(0, 450);
+        ensemble.run_for(440)?;
+        ensemble.ask(holder, &[Op::Get("/lock")]);
+        ensemble.run_for(50)?;
+        require_eq!(ensemble.answers(holder).len(), 0);
+        require!(!ensemble.is_connected(holder) || ensemble.attempts(holder) > 1);
+        ensemble.recover().map(drop)
+    });
 }

@@ -20,7 +20,8 @@ impl Leader {
     #[must_use]
     pub fn history_sent_at(&self) -> Option<Millis> {
         let learners = self.learners.values();
-        let voters = learners.filter(|learner| learner.is_synced() && !learner.is_observer);
+        let synced = learners.filter(|learner| learner.is_synced());
+        let voters = synced.filter(|learner| learner.sid.is_some_and(|sid| self.members.is_voter(sid)));
         voters.map(|learner| learner.history_sent_at).min()
     }
 
