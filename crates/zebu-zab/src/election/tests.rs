@@ -88,16 +88,21 @@ fn an_election_does_not_wait_for_unreachable_voters() {
     assert_eq!(election.receive(Sid(3), &better, Millis(1), &mut out), None);
 }
 
-#[test]
-fn an_election_waits_for_the_vote_of_a_voter_that_a_reported_change_adds() {
+/// Returns the election of a server that knows the addition of server 4 only from a report.
+fn looking_while_four_is_added(me: Sid) -> Election {
     let mut members = Members::dynamic(members().committed().clone(), None);
     let mut next = QuorumConfig::clone(members.committed());
     next.add("server.4", "h:2004:3004").unwrap();
     next.add("version", "3c").unwrap();
     assert!(members.record_reported(&Arc::new(next)));
-    let mut election = Election::new(Sid(1), members, ElectionTimes::default(), standing(50));
-    let mut out = Vec::new();
-    election.look(standing(50), Millis(0), &mut out);
+    let mut election = Election::new(me, members, ElectionTimes::default(), standing(50));
+    election.look(standing(50), Millis(0), &mut Vec::new());
+    election
+}
+
+#[test]
+fn an_election_waits_for_the_vote_of_a_voter_that_a_reported_change_adds() {
+    let (mut election, mut out) = (looking_while_four_is_added(Sid(1)), Vec::new());
     let mut hear = |from, leader| {
         let notification = says(PeerState::Looking, vote(leader, 60), 1);
         election.receive(Sid(from), &notification, Millis(1), &mut out)
@@ -108,14 +113,7 @@ fn an_election_waits_for_the_vote_of_a_voter_that_a_reported_change_adds() {
 
 #[test]
 fn a_voter_that_only_a_reported_change_adds_does_not_wait_for_its_own_vote() {
-    let mut members = Members::dynamic(members().committed().clone(), None);
-    let mut next = QuorumConfig::clone(members.committed());
-    next.add("server.4", "h:2004:3004").unwrap();
-    next.add("version", "3c").unwrap();
-    assert!(members.record_reported(&Arc::new(next)));
-    let mut election = Election::new(Sid(4), members, ElectionTimes::default(), standing(50));
-    let mut out = Vec::new();
-    election.look(standing(50), Millis(0), &mut out);
+    let (mut election, mut out) = (looking_while_four_is_added(Sid(4)), Vec::new());
     let for_three = says(PeerState::Looking, vote(3, 60), 1);
     let decisions = [3, 2, 1].map(|from| election.receive(Sid(from), &for_three, Millis(1), &mut out));
     assert_eq!(decisions, [None, None, Some(Decision::Learn { leader: Sid(3) })]);
