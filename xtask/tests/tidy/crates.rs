@@ -209,3 +209,20 @@ fn the_architecture_names_every_crate_folder() {
     }
     expect_none(&findings);
 }
+
+#[test]
+fn shipped_program_inherits_no_setting_that_only_shortens_the_build() {
+    let manifest = std::fs::read_to_string(tree::root().join("Cargo.toml")).unwrap();
+    let profiles = &manifest.parse::<toml::Table>().unwrap()["profile"];
+    let mut findings = Vec::new();
+    for (name, inherited) in profiles["release"]["package"].as_table().unwrap() {
+        for (key, best) in [("opt-level", 3), ("codegen-units", 1)] {
+            let own = profiles["shipped"]["package"].get(name).and_then(|own| own.get(key));
+            let value = own.or(inherited.get(key));
+            if value.is_some_and(|value| value.as_integer() != Some(best)) {
+                findings.push(format!("[profile.shipped.package] needs {name}.{key} = {best}"));
+            }
+        }
+    }
+    expect_none(&findings);
+}
