@@ -6,11 +6,11 @@ use alloc::vec::Vec;
 
 use zebu_node::{Host as _, NodeRole, Shortest, Stopped};
 use zebu_proto::Millis;
+use zebu_proto::quorum::Capability;
 use zebu_zab::{Effect, LearnerId, Peer};
 
 use crate::member::{Duty, Member};
 use crate::outside::Outside;
-use crate::terms::LearnerKind;
 
 /// How long the learners take to answer pings. The rest of the time from a proposal to its commit is a sync.
 #[derive(Debug, Default)]
@@ -107,8 +107,13 @@ impl<O: Outside> Member<O> {
         trips.learners.retain(|id, _| self.peer.has_learner(*id));
         // An observer's answer cannot change the quorum, and there may be many observers.
         if leader.sid_of(id).is_some_and(|sid| leader.members().is_voter(sid)) {
-            let is_zebu =
-                |id: &LearnerId| self.peer.is_synced(*id) && self.agreements.kind_of(*id) != LearnerKind::Plain;
+            let is_zebu = |id: &LearnerId| {
+                self.peer.is_synced(*id)
+                    && self
+                        .learners
+                        .get(id)
+                        .is_some_and(|learner| learner.info.has(Capability::ExchangesBeats))
+            };
             let ids = trips.learners.keys().copied().filter(is_zebu);
             let sids = Vec::from_iter(ids.filter_map(|id| leader.sid_of(id)).chain([self.config.sid]));
             trips.has_zebu_quorum = leader.members().all_quorums(|sid| sids.contains(&sid));

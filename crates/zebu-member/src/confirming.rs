@@ -5,6 +5,7 @@ use zebu_node::{ConfirmBy, NodeRole};
 use crate::fault::Fault;
 use crate::member::Member;
 use crate::outside::{Event, Outside};
+use crate::rules::hold::Hold;
 
 impl<O: Outside> Member<O> {
     /// Begins a confirmation if one is due, and returns whether it did. The caller then proposes and forwards.
@@ -14,12 +15,12 @@ impl<O: Outside> Member<O> {
             self.node.share_earlier_confirmation();
         }
         // During a handover, reads wait for the next leader like all other requests.
-        if !self.node.is_confirmation_due() || self.holding.parked.is_some() {
+        if !self.node.is_confirmation_due() || self.holding.hold != Hold::None {
             return false;
         }
         // Only terms prove that the leader is a zebu server. An observer master passes them on, but announces its own room
         // under any leader.
-        let asks_quorum = self.node.role() == NodeRole::Leading || self.agreements.has_terms();
+        let asks_quorum = self.node.role() == NodeRole::Leading || self.leader.terms.is_some();
         let by = match asks_quorum || self.has(Fault::TrustsAnySync) {
             true => ConfirmBy::Sync,
             false => ConfirmBy::Transaction,

@@ -35,13 +35,6 @@ impl<C: Connection> EarlyClients<C> {
         self.until = now.plus(WAIT_MS_MAX);
     }
 
-    /// Lets the next client wait for the full time, unless others are waiting already.
-    pub(crate) fn allow_wait(&mut self, now: Millis) {
-        if self.waiting.is_empty() {
-            self.leader_lost(now);
-        }
-    }
-
     /// Returns the time at which the waiting clients must be disconnected. `None` if no client is waiting.
     pub(crate) fn deadline(&self) -> Option<Millis> {
         (!self.waiting.is_empty()).then_some(self.until)

@@ -62,7 +62,7 @@ pub enum Fault {
     ForgetsMoves,
     /// A leader says that all earlier leaders have recorded moves.
     VouchesForEarlierLeaders,
-    /// A leader answers handshakes although it has not heard from a quorum lately.
+    /// A leader resumes sessions without a round trip to its quorum.
     TrustsOwnLeadership,
     /// A learner leaves a silent leader although no other server misses it.
     LeavesAlone,
@@ -74,12 +74,24 @@ pub enum Fault {
     HoldsShortSessions,
     /// The sessions of a learner that stops reporting get no grace.
     DeniesGrace,
-    /// The doubts of the other voters renew no lease.
-    IgnoresDoubts,
-    /// The doubt of one voter renews the leases, although the leader may have a quorum.
-    TrustsAnyDoubt,
-    /// A leader counts the time in which it had no quorum against the sessions of absent learners.
+    /// A leader counts the time in which it had no quorum against the sessions.
     ExpiresWithoutQuorum,
+    /// The successor of a silent leader lets sessions expire before Java would have replaced that leader.
+    ExpiresBeforeSyncLimit,
+    /// A silent leader is replaced early although a member has no leases.
+    FailsOverBesideJava,
+    /// A leader vouches for the moves of its predecessor although its voters may have lost their records.
+    TrustsRestartedVoters,
+    /// Connections outlive a leader that has recorded no moves.
+    TrustsAnyLeader,
+    /// A leader keeps its terms although it had no room for the record of a move.
+    HidesUnrecordedMoves,
+    /// A learner reports old activity as if it were new.
+    ReportsWholeTimeouts,
+    /// A leader confirms the report of a session that it is already ending.
+    ConfirmsLateReports,
+    /// A closeSession request is lost with its connection.
+    DropsCloses,
     /// A server that holds clients applies the uncommitted end of its log before it knows the next leader.
     AppliesLogEarly,
     /// An observer master confirms reports that it has not passed on.
@@ -102,4 +114,15 @@ pub enum Fault {
     TrustsAnySync,
     /// Reads join a confirmation that began before they arrived.
     SharesEarlierConfirmation,
+}
+
+/// The injected fault, if there is one.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Faults(pub(crate) Option<Fault>);
+
+impl Faults {
+    #[inline]
+    pub(crate) fn has(self, fault: Fault) -> bool {
+        cfg!(any(test, feature = "faults")) && self.0 == Some(fault)
+    }
 }

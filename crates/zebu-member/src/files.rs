@@ -32,6 +32,7 @@ impl<O: Outside> Member<O> {
             self.apply_log(out, truncate_after)?;
         }
         self.holding.unapplied_until = None;
+        self.moves.log_replaced();
         if truncate_after != Some(self.node.applied()) {
             self.end_hold_for_new_tree(out);
         }

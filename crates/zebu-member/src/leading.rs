@@ -4,15 +4,17 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Arena, Host, LearnerKey, NodeRole, Revalidation, SessionRequest, Stopped, has_keeper_write};
-use zebu_proto::OpCode;
-use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
+use zebu_node::{Arena, Host, NodeRole, Revalidation, SessionRequest, Stopped, has_keeper_write};
+use zebu_proto::quorum::{Capability, LeaderMessage, LearnerInfo, LearnerMessage, PROTOCOL_VERSION, Signal};
+use zebu_proto::{Millis, OpCode};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
 
 use crate::batches::RoundTrips;
 use crate::fault::Fault;
+use crate::links::learners::Learner;
 use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
+use crate::sessions::key_of;
 
 /// Leader state.
 #[derive(Debug, Default)]
@@ -130,9 +132,53 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn learner_lost(&mut self, out: &mut O, id: LearnerId) -> Result<(), Stopped> {
+        self.forget_learner(id);
+        self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
+    }
+
+    fn forget_learner(&mut self, id: LearnerId) {
+        self.learners.remove(&id);
         self.handover.forget(id);
         self.room_reports.forget(id);
-        self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
+    }
+
+    /// Notes the offers in a learner's first message.
+    fn meet_learner(&mut self, id: LearnerId, info: LearnerInfo, now: Millis) {
+        // A simulated Java server knows no offers.
+        let info = if self.contact.is_some() {
+            info
+        } else {
+            LearnerInfo {
+                protocol_version: PROTOCOL_VERSION,
+                ..info
+            }
+        };
+        self.learners.entry(id).or_insert_with(|| Learner::new(info));
+        if info.has(Capability::HoldsClients) {
+            self.peer.prefer_truncation(id);
+        }
+        self.adapt_limit(now);
+    }
+
+    /// Handles what a learner's message says about contact. Returns whether the message has no other purpose.
+    fn take_contact(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis) -> bool {
+        let LearnerMessage::Ping { zxid, .. } = message else {
+            return false;
+        };
+        match (
+            Signal::decode(*zxid),
+            self.learners.get_mut(&id).filter(|learner| learner.is_current()),
+        ) {
+            (Some(Signal::Beat(beat)), Some(_)) => {
+                self.take_learners_beat(id, beat, now);
+                beat.time.is_none()
+            }
+            (Some(Signal::PartialReport), Some(learner)) => {
+                learner.is_report_partial = true;
+                true
+            }
+            _ => false,
+        }
     }
 
     /// Handles a failure to open the port on which this server accepts learners.
@@ -159,7 +205,8 @@ impl<O: Outside> Member<O> {
         id: LearnerId,
         messages: &[LearnerMessage<Bytes>],
     ) -> Result<(), Stopped> {
-        self.learner_heard(id, out.host().mono());
+        let now = out.host().mono();
+        self.learner_heard(id, now);
         self.node.learner_heard_at(out.host().mono_ns());
         let is_ack = |message: &LearnerMessage<Bytes>| matches!(message, LearnerMessage::Ack { .. });
         for run in messages.chunk_by(|one, next| is_ack(one) && is_ack(next)) {
@@ -167,10 +214,12 @@ impl<O: Outside> Member<O> {
             if !self.peer.has_learner(id) {
                 return Ok(());
             }
-            self.note_offers(id, &run[0]);
+            if let LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } = &run[0] {
+                self.meet_learner(id, *info, now);
+            }
             self.note_offer_to_compare(id, &run[0]);
             match run {
-                [message] if self.take_learners_beat(out, id, message) => {}
+                [message] if self.take_contact(id, message, now) => {}
                 [message] if self.take_report(id, message) => {}
                 [message] if self.handover.take_message(id, message) => {}
                 [LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }]
@@ -206,9 +255,9 @@ impl<O: Outside> Member<O> {
         let is_ending =
             self.peer.as_leader().is_some_and(Leader::is_handing_over) && !self.has(Fault::TakesRequestsAtTheEnd);
         let now = out.host().now();
-        // A learner that connects again still owns the sessions of the clients that it has held.
+
         let sid = self.peer.as_leader().and_then(|leader| leader.sid_of(id));
-        let key = LearnerKey(sid.unwrap_or_default().0.cast_unsigned());
+        let key = key_of(sid.unwrap_or_default());
         match message {
             LearnerMessage::FollowerInfo { .. }
             | LearnerMessage::ObserverInfo { .. }
@@ -218,10 +267,7 @@ impl<O: Outside> Member<O> {
             }),
             LearnerMessage::Ping { sessions, .. } => {
                 self.ping_answered(out, id);
-                self.learner_reports(id, key, now.mono);
-                for touch in sessions {
-                    self.node.active_on_learner(key, touch.session, now);
-                }
+                self.take_sessions(out, id, sessions);
                 self.ask_peer(out, |peer, now, effects| {
                     peer.receive_from_learner(id, message, now, effects)
                 })
@@ -257,8 +303,7 @@ impl<O: Outside> Member<O> {
                 self.answer_revalidation(out, id, *session, reply);
                 Ok(())
             }
-            LearnerMessage::Request { op, session, .. } if *op == OpCode::Sync.code() => {
-                self.node.learner_syncs(*session, now);
+            LearnerMessage::Request { op, .. } if *op == OpCode::Sync.code() => {
                 // Propose pending transactions first, so that the `sync` covers the writes that this learner forwarded
                 // before it.
                 self.propose(out)?;
@@ -278,9 +323,8 @@ impl<O: Outside> Member<O> {
                 authinfo,
             } => {
                 // A Java learner forwards any multi. An empty one is refused as undecodable.
-                let is_unexpected = self.agreements.has_keeper_writes()
-                    && !self.agreements.takes_keeper_writes_of(id)
-                    && has_keeper_write(*op, body);
+                let is_unexpected =
+                    self.leader.has_keeper_writes && !self.takes_keeper_writes_of(id) && has_keeper_write(*op, body);
                 let request = SessionRequest {
                     session: *session,
                     ids: authinfo.as_deref().unwrap_or_default(),
@@ -293,6 +337,30 @@ impl<O: Outside> Member<O> {
                     .read(|replica, _| node.learner_request(replica, key, &request, now));
                 Ok(())
             }
+        }
+    }
+
+    /// Sends one of ZooKeeper's messages, with what zebu adds to it.
+    #[inline]
+    fn send_to_learner(&mut self, out: &mut O, id: LearnerId, message: &LeaderMessage<Bytes>) {
+        match message {
+            LeaderMessage::NewLeader { .. } => {
+                self.send_terms(out, id);
+                out.send_to_learner(id, message);
+            }
+            LeaderMessage::UpToDate => {
+                self.compare_with(id);
+                out.send_to_learner(id, message);
+                if let Some(beat) = self.greeting_for(id) {
+                    out.send_to_learner(id, &beat.into());
+                }
+            }
+            LeaderMessage::Ping { .. } => {
+                self.ping_sent(out, id);
+                let beat = self.beat_for(id).map(LeaderMessage::from);
+                out.send_to_learner(id, beat.as_ref().unwrap_or(message));
+            }
+            _ => out.send_to_learner(id, message),
         }
     }
 
@@ -325,15 +393,7 @@ impl<O: Outside> Member<O> {
                 out.save_current_epoch(epoch)?;
                 self.follow_up(out, |peer, now, effects| peer.current_epoch_saved(epoch, now, effects));
             }
-            LeaderEffect::Send(id, message) => {
-                if matches!(message, LeaderMessage::UpToDate) {
-                    self.compare_with(id);
-                }
-                if matches!(message, LeaderMessage::Ping { .. }) {
-                    self.ping_sent(out, id);
-                }
-                self.send_with_beat(out, id, &message);
-            }
+            LeaderEffect::Send(id, message) => self.send_to_learner(out, id, &message),
             LeaderEffect::SendToEach(ids, message) => out.broadcast(&ids, &message),
             LeaderEffect::SendSnapshot(id) if self.withholds_tree(out, id) => {
                 self.lead(
@@ -348,8 +408,7 @@ impl<O: Outside> Member<O> {
                 out.send_tree(id);
             }
             LeaderEffect::Close(id, why) => {
-                self.handover.forget(id);
-                self.room_reports.forget(id);
+                self.forget_learner(id);
                 out.close_learner(id, why);
             }
             LeaderEffect::Established(epoch) => self.serve_epoch(out, MemberRole::Leader, epoch),

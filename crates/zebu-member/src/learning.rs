@@ -4,8 +4,8 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{Host, Revalidation, Stopped};
-use zebu_proto::quorum::{Capability, LeaderMessage, LearnerMessage, SessionTouch};
+use zebu_node::{ActiveSession, Host, Revalidation, Stopped};
+use zebu_proto::quorum::{Capability, LeaderMessage, LearnerMessage, Signal};
 use zebu_proto::{OpCode, SessionId, Sid, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::LearnerEffect;
@@ -23,9 +23,8 @@ pub(crate) struct Learning<R> {
     connection: u64,
     /// Requests that the leader has not answered yet.
     pub(crate) asked: Asked,
-    /// Sessions that this follower's observers have reported as active, with their timeouts in milliseconds. They have
-    /// not been reported to the leader yet.
-    pub(crate) active_on_observers: BTreeMap<SessionId, i32>,
+    /// The sessions that this follower's observers have reported as active, until they are reported to the leader.
+    pub(crate) active_on_observers: BTreeMap<SessionId, ActiveSession>,
     /// A tree that has been received from the leader but not yet saved to disk.
     received: Option<R>,
 }
@@ -99,7 +98,7 @@ impl<O: Outside> Member<O> {
     ) -> Result<(), Stopped> {
         if self.is_connection(connection) {
             let now = out.host().mono();
-            self.leader_heard(out, now);
+            self.leader_heard(now);
         }
         // Pass consecutive proposals and commits to the replication state machine (`Peer`) in one batch.
         let mut run = Vec::with_capacity(messages.len());
@@ -148,7 +147,12 @@ impl<O: Outside> Member<O> {
         config: Option<Bytes>,
     ) -> Result<(), Stopped> {
         match message {
-            ref message if self.agreements.take_from_leader(message) => return Ok(()),
+            LeaderMessage::NewLeader { epoch, .. } => self.moves.join(epoch, self.leader.promise()),
+            LeaderMessage::Ending { session } => {
+                self.node.session_is_ending(session);
+                self.send_to_current_learners(out, &message);
+                return Ok(());
+            }
             LeaderMessage::Revalidate { session, valid } => {
                 let reply = if valid {
                     Revalidation::Valid
@@ -164,7 +168,7 @@ impl<O: Outside> Member<O> {
             }
             LeaderMessage::Ping { zxid } if self.take_tree_ping(out, zxid)? => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
-            LeaderMessage::Ping { zxid } if self.take_leaders_beat(out, zxid) => return Ok(()),
+            LeaderMessage::Ping { zxid } if self.take_signal(out, zxid)? => return Ok(()),
             LeaderMessage::Ping { zxid } if self.take_handover_ping(out, zxid)? => return Ok(()),
             LeaderMessage::Sync => {
                 self.sync_answered(out);
@@ -221,6 +225,7 @@ impl<O: Outside> Member<O> {
     fn replace_tree(&mut self, out: &mut O, tree: Tree, is_fuzzy: bool) {
         self.end_hold_for_new_tree(out);
         self.holding.unapplied_until = None;
+        self.moves.log_replaced();
         out.replace_tree(tree);
         let node = &mut self.node;
         out.host().read(|replica, _| node.replaced(replica, is_fuzzy));
@@ -324,7 +329,11 @@ impl<O: Outside> Member<O> {
 
     fn send_to_leader(&mut self, out: &mut O, mut message: LearnerMessage<Bytes>) {
         match &mut message {
-            LearnerMessage::Ping { sessions, .. } => *sessions = self.active_sessions(out),
+            LearnerMessage::Ping { zxid, sessions } => {
+                *sessions = self.report_sessions(out);
+                let beat = self.beat_for_leader(Some(self.node.activity_reported_until()));
+                *zxid = beat.map_or(*zxid, Signal::encode);
+            }
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
                 info.offer(Capability::ReportsRoom);
                 info.offer(Capability::JoinsHandovers);
@@ -333,7 +342,11 @@ impl<O: Outside> Member<O> {
                     info.offer(Capability::ExchangesBeats);
                     info.offer(Capability::ComparesTrees);
                     info.offer(Capability::TakesTerms);
-                    if self.node.has_connections() {
+                    info.offer(Capability::FollowsCurrentRules);
+                    if self.moves.is_complete() {
+                        info.offer(Capability::HasAllMoves);
+                    }
+                    if self.node.has_clients() {
                         info.offer(Capability::HoldsClients);
                     }
                 }
@@ -344,27 +357,20 @@ impl<O: Outside> Member<O> {
             }
             _ => {}
         }
-        self.add_beat(&mut message);
+
         out.send_to_leader(&message);
     }
 
-    /// Returns the sessions whose clients were active on this server or its observers since the last ping.
-    fn active_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
-        let now = out.host().mono();
-        let contact = self.contact.as_ref().filter(|_| self.agreements.has_terms());
-        let pause_ms = contact.map_or(u64::MAX, |contact| contact.times.pause_ms());
-        let active_sessions = self.node.active_sessions(now, pause_ms);
-        let mut sessions: Vec<SessionTouch> = active_sessions
-            .map(|(session, timeout_ms)| SessionTouch {
-                session,
-                timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
-            })
-            .collect();
-        if let Duty::Learning(learning) = &mut self.duty {
-            let by_observers = core::mem::take(&mut learning.active_on_observers).into_iter();
-            sessions.extend(by_observers.map(|(session, timeout_ms)| SessionTouch { session, timeout_ms }));
+    /// Handles a ping of the leader if it is about sessions. Returns whether the ping has no other purpose.
+    fn take_signal(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
+        match Signal::decode(zxid) {
+            Some(Signal::CurrentRules) => self.leader.is_current = true,
+            Some(Signal::Terms(terms)) => self.take_terms(out, terms),
+            Some(Signal::KeeperWrites) => self.leader.has_keeper_writes = true,
+            Some(Signal::Beat(beat)) => return self.take_leaders_beat(out, beat).map(|()| beat.time.is_none()),
+            _ => return Ok(false),
         }
-        sessions
+        Ok(true)
     }
 
     /// Replaces all data on disk with the tree received from the leader.

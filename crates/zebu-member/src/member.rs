@@ -10,23 +10,26 @@ use zebu_node::{
     ClientRequests, Close, ConnId, Host, LogBatch, Loss, Node, NodeRole, Now, Outputs as _, PendingConnect,
     Punctuality, RestoreStep, Stopped,
 };
-use zebu_proto::quorum::{ElectionMessage, QuorumConfig};
+use zebu_proto::quorum::{Capability, ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 
 use crate::contact::Contact;
 use crate::early_clients::EarlyClients;
-use crate::fault::Fault;
+use crate::fault::{Fault, Faults};
 use crate::handover::{Handover, Successor};
 use crate::holding::Holding;
 use crate::leading::Leading;
 use crate::learning::Learning;
-use crate::outside::{Event, LearnerPort, MemberRole, Outside};
-use crate::revalidating::Revalidations;
+use crate::links::leader::LeaderLink;
+use crate::links::learners::Learners;
+use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, Outside};
 use crate::room::{FullDisk, RoomReports};
 use crate::routes::Master;
+use crate::rules::grace::Grace;
+use crate::rules::hold::Hold;
+use crate::rules::moves::Moves;
 use crate::settling::{Looking, Settling};
-use crate::terms::Agreements;
 use crate::trees::Trees;
 
 pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
@@ -92,8 +95,10 @@ pub struct Member<O: Outside> {
     pub(crate) role: MemberRole,
     pub(crate) early_clients: EarlyClients<Conn<O>>,
     pub(crate) holding: Holding,
-    pub(crate) agreements: Agreements,
-    pub(crate) revalidations: Revalidations,
+    pub(crate) leader: LeaderLink,
+    pub(crate) learners: Learners,
+    pub(crate) grace: Grace,
+    pub(crate) moves: Moves,
     pub(crate) handover: Handover,
     pub(crate) trees: Trees,
     /// Whether this server has handed over, and lets another one win the next election.
@@ -110,8 +115,7 @@ pub struct Member<O: Outside> {
     pub(crate) full_disk: FullDisk,
     punctuality: Punctuality,
     pub(crate) contact: Option<Contact>,
-    #[cfg(feature = "faults")]
-    fault: Option<Fault>,
+    pub(crate) faults: Faults,
 }
 
 /// State of a member that is shutting down.
@@ -157,8 +161,10 @@ impl<O: Outside> Member<O> {
             role: MemberRole::Looking,
             early_clients: EarlyClients::new(now.mono),
             holding: Holding::default(),
-            agreements: Agreements::default(),
-            revalidations: Revalidations::default(),
+            leader: LeaderLink::default(),
+            learners: Learners::new(),
+            grace: Grace::default(),
+            moves: Moves::default(),
             handover: Handover::default(),
             trees: Trees::default(),
             has_handed_over: false,
@@ -171,15 +177,14 @@ impl<O: Outside> Member<O> {
             punctuality: Punctuality::default(),
             contact: None,
             config,
-            #[cfg(feature = "faults")]
-            fault: None,
+            faults: Faults::default(),
         }
     }
 
     /// Injects a fault into this member.
     #[cfg(feature = "faults")]
     pub const fn put_in(&mut self, fault: Fault) {
-        self.fault = Some(fault);
+        self.faults = Faults(Some(fault));
         match fault {
             Fault::InHold(fault) => self.node.put_in(fault),
             Fault::ForgetsMoves => self.node.record_moves(false),
@@ -209,13 +214,7 @@ impl<O: Outside> Member<O> {
     }
 
     pub(crate) fn has(&self, fault: Fault) -> bool {
-        #[cfg(feature = "faults")]
-        return self.fault == Some(fault);
-        #[cfg(not(feature = "faults"))]
-        {
-            let _ = fault;
-            false
-        }
+        self.faults.has(fault)
     }
 
     /// Starts looking for a leader.
@@ -268,7 +267,7 @@ impl<O: Outside> Member<O> {
         let own = self.ensemble_deadline();
         let due = own.map_or(self.next_tick, |own| own.min(self.next_tick));
         let due = self.punctuality.postpone(due);
-        let contact = self.contact.as_ref().and_then(Contact::deadline);
+        let contact = self.contact.as_ref().and_then(|contact| contact.detector.deadline());
         contact.map_or(due, |contact| contact.min(due))
     }
 
@@ -284,7 +283,7 @@ impl<O: Outside> Member<O> {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
-        let duty = first(duty, self.holding.deadline());
+        let duty = first(duty, self.holding.hold.deadline());
         first(self.peer.deadline(), first(self.early_clients.deadline(), duty))
     }
 
@@ -293,30 +292,40 @@ impl<O: Outside> Member<O> {
     /// Handles a client's request for a session.
     pub fn connect(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect, now: Now) {
         self.had_client_input = true;
-        if self.doubts_own_leadership(now.mono) {
-            self.early_clients.allow_wait(now.mono);
-        }
-        let takes_handshakes = self.takes_handshakes(now.mono);
-        let node = &mut self.node;
-        let is_served = takes_handshakes
-            && out.host().read(|replica, outputs| {
-                if replica.is_serving() {
-                    node.connect(replica, conn, request, now, outputs);
-                }
-                replica.is_serving()
-            });
+        let is_served = self.try_handshake(out, conn, request);
         // If this server is shutting down, do not keep the client waiting: it will never be served here.
         if !is_served && (self.ending.is_some() || !self.early_clients.add(conn, request, now.mono)) {
             out.host().read(|_, outputs| outputs.close(conn, Close::Now));
         }
     }
 
+    /// Begins to answer a handshake. Returns `false` if this server serves nobody now.
+    pub(crate) fn try_handshake(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect) -> bool {
+        // Only pings after this time count for the handshake, so it must not be the time at which the turn began.
+        let now = out.host().now();
+        let is_served = self.holding.hold == Hold::None
+            && out.host().read(|replica, outputs| {
+                if replica.is_serving() {
+                    self.node.connect(replica, conn, request, now, outputs);
+                }
+                replica.is_serving()
+            });
+        if self.node.has_handshakes() {
+            self.ask_quorum(now.mono);
+        }
+        if self.has(Fault::TrustsOwnLeadership) {
+            self.answer_own_handshakes(out);
+        }
+        is_served
+    }
+
     /// Passes requests from a client with an established session to [`Node::requests`]. While the leader changes, they
     /// wait.
     pub fn requests(&mut self, out: &mut O, requests: &mut ClientRequests, now: Now) {
         self.had_client_input = true;
-        if let Some(parked) = &mut self.holding.parked {
-            return parked.push(requests.clone());
+        if self.holding.hold != Hold::None {
+            self.node.note_parked(requests);
+            return self.holding.parked.push(requests.clone());
         }
         let node = &mut self.node;
         let abandoned = out.host().read(|replica, _| node.requests(replica, requests, now));
@@ -356,7 +365,7 @@ impl<O: Outside> Member<O> {
     fn flushed(&mut self, out: &mut O, last: Option<Zxid>) -> Result<(), Stopped> {
         let Some(last) = last else { return Ok(()) };
         if let Some(contact) = &mut self.contact {
-            contact.disk.logged(out.host().mono());
+            contact.detector.disk().logged(out.host().mono());
         }
         self.report_durable(out, None, |peer, _, effects| peer.flushed(last, effects))
     }
@@ -393,7 +402,7 @@ impl<O: Outside> Member<O> {
         if let Some(change) = self.config_from(out, from, change.map(AsRef::as_ref)) {
             self.ask_peer(out, |peer, now, effects| peer.change_reported(&change, now, effects))?;
         }
-        self.note_opinion(out, from, &message.notification);
+        self.note_opinion(from, &message.notification, out.host().mono());
         // Ignore election notifications if this voter has left its old role but not yet started the next election. A
         // reply would still report the old role, which could lead other servers to vote for the old leader again.
         if matches!(self.duty, Duty::Settling(_)) && !self.peer.is_observer() {
@@ -453,7 +462,7 @@ impl<O: Outside> Member<O> {
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn turn(&mut self, out: &mut O) -> Result<(), Stopped> {
         self.watch_contact(out)?;
-        self.admit_early_clients(out);
+        self.watch_terms(out)?;
         self.tick(out)?;
         self.watch_room(out)?;
         self.watch_log(out)?;
@@ -506,14 +515,15 @@ impl<O: Outside> Member<O> {
             // Check the replication timeouts before expiring sessions, so that a leader that has lost its quorum during
             // a long stall steps down instead of expiring them.
             self.ask_peer(out, Peer::tick)?;
+            // A leader that is a quorum by itself has just been confirmed.
+            self.watch_contact(out)?;
         }
         #[cfg(feature = "faults")]
         if self.has(Fault::JudgesAfterPause) {
             self.tick_each(out.host());
         }
         if out.host().mono() >= self.next_tick {
-            let postponed = self.postponed_expiry(out.host().mono());
-            self.next_tick = postponed.unwrap_or_else(|| self.node.expire(out.host()));
+            self.next_tick = self.expire_sessions(out);
         }
         Ok(())
     }
@@ -544,7 +554,9 @@ impl<O: Outside> Member<O> {
         }
         if out.take_leader_progress() {
             self.peer.leader_sends(now);
-            self.leader_partly_heard(out, now);
+            self.leader_heard(now);
+            // The leader's pings wait behind the long message.
+            self.greet_leader(out);
         }
     }
 
@@ -554,7 +566,7 @@ impl<O: Outside> Member<O> {
             return Ok(());
         }
         if let Some(contact) = &mut self.contact {
-            contact.disk.logs(out.host().mono());
+            contact.detector.disk().logs(out.host().mono());
         }
         let last = if self.writes_log() {
             self.node.write_log(out.host())?
@@ -569,7 +581,7 @@ impl<O: Outside> Member<O> {
     pub(crate) fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
         let may_snapshot = self.may_snapshot();
         self.node.commit_all(out.host(), may_snapshot)?;
-        if self.node.is_portion_due() && self.postponed_expiry(out.host().mono()).is_none() {
+        if self.node.is_portion_due() && self.wait_for_quorum_ms(out.host().mono()).is_none() {
             self.next_tick = self.next_tick.min(out.host().mono());
         }
         Ok(())
@@ -615,7 +627,15 @@ impl<O: Outside> Member<O> {
         }
         self.inform_node();
         while let Some(read) = self.peer.next_log_read() {
-            out.read_log(read, self.agreements.log_limit_of(read.learner));
+            let holds_clients = self.has_offered(read.learner, Capability::HoldsClients);
+            out.read_log(
+                read,
+                if holds_clients {
+                    LogLimit::None
+                } else {
+                    LogLimit::SizeOfSnapshot
+                },
+            );
         }
     }
 

@@ -6,9 +6,9 @@
 use alloc::borrow::Cow;
 
 use bytes::Bytes;
-use zebu_node::{Host as _, LearnerKey, Stopped, for_any_leader};
+use zebu_node::{ActiveSession, Host as _, LearnerKey, Stopped, for_any_leader};
 use zebu_proto::OpCode;
-use zebu_proto::quorum::{LearnerMessage, SessionTouch};
+use zebu_proto::quorum::{CLOSE_UNLESS_MOVED, LearnerMessage, SessionTouch};
 use zebu_zab::LearnerId;
 
 use crate::asked::AskedBy;
@@ -28,12 +28,10 @@ impl<O: Outside> Member<O> {
         // this server to the observer, its new requests could overtake its old ones.
         self.forward(out);
         let (observer, now) = (LearnerKey(id.0), out.host().now());
-        if matches!(message, LearnerMessage::Ping { .. }) {
-            self.learner_reports(id, observer, now.mono);
-        }
+
         let is_synced = self.peer.is_synced(id);
         let accepts_late = self.has(Fault::PassesOnLateWrites);
-        let has_keeper_writes = self.agreements.takes_keeper_writes_of(id);
+        let has_keeper_writes = self.takes_keeper_writes_of(id);
         let Duty::Learning(learning) = &mut self.duty else {
             return Ok(());
         };
@@ -54,8 +52,14 @@ impl<O: Outside> Member<O> {
                 // Skip unknown sessions, so that an observer cannot exhaust this server's memory.
                 for SessionTouch { session, timeout_ms } in sessions {
                     if node.knows_session(*session) {
-                        node.active_on_learner(observer, *session, now);
-                        learning.active_on_observers.insert(*session, *timeout_ms);
+                        let report = ActiveSession {
+                            session: *session,
+                            timeout_ms: u64::try_from(*timeout_ms).unwrap_or(0),
+                            active_at: now.mono,
+                        };
+                        let known = learning.active_on_observers.entry(*session).or_insert(report);
+                        *known =
+                            core::cmp::max_by_key(*known, report, |report| report.active_at.plus(report.timeout_ms));
                     }
                 }
                 return self.ask_peer(out, |peer, now, effects| {
@@ -82,11 +86,11 @@ impl<O: Outside> Member<O> {
                     out.host()
                         .read(|_, outputs| node.observer_serves(observer, *session, outputs));
                 }
-                // Check whether the session has moved to another server. As on the leader, `closeSession` is exempt,
+                // Check whether the session has moved to another server. As on the leader, a plain `closeSession` is exempt,
                 // because a client may close its session through any server.
-                let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
-                    && !node.may_write(observer, *session)
-                    && !accepts_late;
+                let is_exempt =
+                    *op == OpCode::Sync.code() || *op == OpCode::CloseSession.code() && body != CLOSE_UNLESS_MOVED;
+                let is_late = !is_exempt && !node.may_write(observer, *session) && !accepts_late;
                 // Reject the request if its session has moved, or if it is of a type that clients may not send. Java
                 // observers forward such requests unchecked.
                 //

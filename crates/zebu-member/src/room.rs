@@ -88,11 +88,6 @@ impl RoomReports {
             .is_some_and(|learner| learner.report.shortage >= Shortage::Disk)
     }
 
-    /// Returns whether this learner's leader has announced its room, which Java leaders never do.
-    pub(crate) const fn has_zebu_leader(&self) -> bool {
-        self.received.is_some()
-    }
-
     /// Forgets a learner whose connection has ended.
     pub(crate) fn forget(&mut self, id: LearnerId) {
         self.learners.remove(&id);

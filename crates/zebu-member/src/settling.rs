@@ -6,10 +6,11 @@ use zebu_proto::{Epoch, Millis, Zxid};
 use zebu_zab::{HANDED_OVER, RecentHistory};
 
 use crate::fault::Fault;
+use crate::links::leader::LeaderLink;
 use crate::member::{Conn, Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
-use crate::revalidating::Revalidations;
 use crate::room::RoomReports;
+use crate::rules::grace::Grace;
 
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
 const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
@@ -55,12 +56,11 @@ impl<O: Outside> Member<O> {
             out.host().mono().plus(delay_ms)
         });
         self.room_reports = RoomReports::default();
-        self.revalidations = Revalidations::default();
-        self.agreements.end_role();
+        self.learners.clear();
+        self.leader = LeaderLink::default();
+        self.grace = Grace::default();
         self.trees.end_role();
-        if let Some(contact) = &mut self.contact {
-            contact.end_links();
-        }
+
         self.duty = Duty::Settling(Settling {
             must_reload,
             not_before,
@@ -95,7 +95,7 @@ impl<O: Outside> Member<O> {
         let last = self.node.last_prepared();
         self.holding.unapplied_until = Some(last);
         // The list of servers in the tree must match the log.
-        let has_clients = self.holding.since().is_some() && self.node.has_connections();
+        let has_clients = self.holding.hold.since().is_some() && self.node.has_clients();
         if !has_clients || self.peer.members().is_changing() || self.has(Fault::AppliesLogEarly) {
             self.apply_log(out, None)?;
         }
@@ -112,7 +112,12 @@ impl<O: Outside> Member<O> {
         self.peer.doubt_tree(doubts_tree);
         let grace_ms = self.config.tick_ms.max(READ_ONLY_GRACE_MS_MIN);
         let now = out.host().mono();
-        let read_only_at = self.holding.since().map_or(now, |since| since.max(now)).plus(grace_ms);
+        let read_only_at = self
+            .holding
+            .hold
+            .since()
+            .map_or(now, |since| since.max(now))
+            .plus(grace_ms);
         self.duty = Duty::Looking(Looking {
             read_only_at: self.config.read_only_mode.then_some(read_only_at),
         });
@@ -157,14 +162,18 @@ impl<O: Outside> Member<O> {
 
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
-        self.end_hold_if_disowned(out, epoch);
+        self.meet_leader(out, epoch);
         self.forget_wrong_leader(out);
-        let leader = Some(self.meet_leader(epoch));
+        let leader = Some(NextLeader {
+            epoch,
+            has_proposals: !self.peer.is_observer(),
+        });
         if role == MemberRole::Leader {
             let membership = self.membership();
             self.serve(out, role, leader, |node, replica, now| {
                 node.begin_leading(replica, epoch, membership, now);
             });
+            self.outlast_old_leases(out.host().mono());
         } else {
             self.serve(out, role, leader, |node, replica, now| {
                 node.begin_learning(replica, epoch, now)
@@ -172,9 +181,11 @@ impl<O: Outside> Member<O> {
         }
         out.note(Event::Serving(epoch));
         self.unpark_requests(out);
-        if !self.doubts_own_leadership(out.host().mono()) {
-            self.release_early_clients(out);
+        if !self.has(Fault::DropsCloses) {
+            let now = out.host().now();
+            out.host().read(|replica, _| self.node.repeat_closes(replica, now));
         }
+        self.release_early_clients(out);
     }
 
     fn serve(
@@ -201,11 +212,11 @@ impl<O: Outside> Member<O> {
         // Under one lock, so that no read overtakes the events of held clients.
         let abandoned = out.host().change(|replica, _, outputs| {
             replica.set_serving(serves);
-            replica.allow_keeper_writes(leader.is_some() && self.agreements.has_keeper_writes());
+            replica.allow_keeper_writes(leader.is_some() && self.leader.has_keeper_writes);
             leader.map(|leader| self.node.resume_clients(replica, leader, now, outputs))
         });
         out.host().abandoned(abandoned.unwrap_or_default());
-        self.finish_hold();
+
         self.role = role;
         out.note(Event::Role(role));
     }
@@ -216,8 +227,10 @@ impl<O: Outside> Member<O> {
             self.early_clients.leader_lost(out.host().mono());
         }
         let ended = core::mem::replace(&mut self.role, MemberRole::Looking);
-        let since = self.end_of_patience(ended, out.host().mono());
-        if self.holding.since().is_none() {
+        let now = out.host().mono();
+        let patience = (ended != MemberRole::Looking).then(|| self.end_contact(now));
+        let since = patience.filter(|_| self.may_hold()).unwrap_or(now);
+        if self.holding.hold.since().is_none() {
             out.host().change(|replica, _, _| replica.hold(since));
         }
         out.note(Event::Role(MemberRole::Looking));
@@ -227,30 +240,10 @@ impl<O: Outside> Member<O> {
     /// Ends the wait for all clients that connected while there was no leader. If the server is now ready for clients,
     /// handles their connect requests. Otherwise closes their connections.
     pub(crate) fn release_early_clients(&mut self, out: &mut O) {
-        let now = out.host().now();
-        let may_serve = self.takes_handshakes(now.mono);
-        let node = &mut self.node;
         for (conn, request) in self.early_clients.take() {
-            out.host().read(|replica, outputs| {
-                if replica.is_serving() && may_serve {
-                    node.connect(replica, &conn, &request, now, outputs);
-                } else {
-                    outputs.close(&conn, Close::Now);
-                }
-            });
-        }
-    }
-
-    /// Returns whether a server that serves clients may answer a handshake now.
-    pub(crate) fn takes_handshakes(&self, now: Millis) -> bool {
-        self.holding.parked.is_none() && !self.doubts_own_leadership(now)
-    }
-
-    /// Answers the handshakes that have waited until this leader knew that it still leads.
-    pub(crate) fn admit_early_clients(&mut self, out: &mut O) {
-        let are_waiting = self.role == MemberRole::Leader && self.early_clients.deadline().is_some();
-        if are_waiting && self.takes_handshakes(out.host().mono()) {
-            self.release_early_clients(out);
+            if !self.try_handshake(out, &conn, &request) {
+                out.host().read(|_, outputs| outputs.close(&conn, Close::Now));
+            }
         }
     }
 

@@ -1,93 +1,160 @@
 //! How long a server may answer a session without word from a leader.
+//!
+//! A session can expire in two ways, and each has one lease:
+//!
+//! - A later leader starts the timeout when it takes office. That is after the last [`Confirmation`].
+//! - The present leader counts the timeout from the last activity of which it has heard.
 
-use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use core::sync::atomic::{AtomicU64, Ordering};
 
 use zebu_proto::Millis;
 
 use crate::session::SessionHandle;
 
-/// What a server knows of the leader's view of its sessions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Confirmation {
-    /// The time up to which a leader with a quorum has seen the activity of this server's sessions.
-    pub at: Millis,
-    /// Whether that leader extends the sessions of a server that stops reporting.
-    pub has_grace: bool,
-    /// How old a confirmation gets on a healthy link.
-    pub usual_age_ms: u64,
+/// The shortest lease of a connection. On a long link, it must last until the next confirmation arrives.
+pub const LEASE_MS_MIN: u64 = 1500;
+
+/// The time up to which a leader with a quorum has seen the activity of this server's sessions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Confirmation {
+    /// There are no leases: this server is standalone or read-only, or its leader confirms nothing.
+    Unused,
+    /// This server has led, and has seen the activity of its sessions itself.
+    OfLeader(Millis),
+    /// This server has reported the activity to a leader.
+    OfLearner(Millis),
 }
 
-/// Under a leader that gives grace, no session expires sooner than this after a confirmation, however short its timeout.
-/// It is also the time for a client to reach another server: the Java client first sleeps for up to a second.
-pub(crate) const GRACE_MS: u64 = 1500;
+/// What the leases of one session depend on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct SessionLease {
+    /// The timeout of the session's connection.
+    pub timeout_ms: u64,
+    /// The timeout with which the session was created. A later leader knows only this one.
+    pub recorded_timeout_ms: u64,
+    /// The last activity of the client that a leader with a quorum has heard of in time.
+    pub confirmed_activity: Millis,
+}
 
 impl Confirmation {
-    /// Returns until when a session with this timeout cannot have expired elsewhere.
+    /// Returns the confirmed time, which is 0 before the first confirmation.
     #[must_use]
-    pub fn end_of_lease(self, timeout_ms: u64) -> Millis {
-        self.at.plus(match self.has_grace {
-            // On a long link, the lease of a short session must last until the next confirmation.
-            true => full_lease_ms(timeout_ms).max(self.usual_age_ms.min(GRACE_MS)),
-            false => plain_lease_ms(timeout_ms),
-        })
+    pub const fn at(self) -> Option<Millis> {
+        match self {
+            Self::Unused => None,
+            Self::OfLeader(at) | Self::OfLearner(at) => Some(at),
+        }
+    }
+
+    /// Returns whether no later leader can have expired the session. Otherwise its connection must be closed.
+    #[must_use]
+    #[inline]
+    pub fn keeps_connection(self, session: SessionLease, now: Millis) -> bool {
+        let lease_ms = less_margin(session.timeout_ms.min(session.recorded_timeout_ms)).max(LEASE_MS_MIN);
+        self.at()
+            .is_none_or(|at| now <= at.max(session.confirmed_activity).plus(lease_ms))
+    }
+
+    /// Returns whether no leader can have expired the session. Otherwise a read must wait for a sync.
+    #[must_use]
+    #[inline]
+    pub fn accepts_read(self, session: SessionLease, now: Millis) -> bool {
+        let is_renewed = now <= session.confirmed_activity.plus(less_margin(session.timeout_ms));
+        (is_renewed || !matches!(self, Self::OfLearner(_))) && self.keeps_connection(session, now)
     }
 }
 
-/// With grace, and under any later leader, a session lives for its whole timeout. A tenth is a margin for delays.
-pub(crate) const fn full_lease_ms(timeout_ms: u64) -> u64 {
-    timeout_ms - timeout_ms / 10
-}
-
-/// Returns the length of a lease under a leader that gives no grace.
-///
-/// Clients send something in each third of their timeout, so the activity that the leader has seen keeps the session alive
-/// for two more thirds. The rest is a margin for delays.
-#[must_use]
-pub const fn plain_lease_ms(timeout_ms: u64) -> u64 {
-    timeout_ms.saturating_mul(3) / 5
+/// Takes off a tenth, for clocks of different speed.
+const fn less_margin(ms: u64) -> u64 {
+    ms - ms / 10
 }
 
 /// The latest [`Confirmation`], shared with the threads that answer reads.
 pub struct Leases {
-    /// `u64::MAX` if no other server can let this server's sessions expire.
-    at: AtomicU64,
-    has_grace: AtomicBool,
-    usual_age_ms: AtomicU64,
+    /// The time, shifted left by one bit that is set on a learner. `u64::MAX` stands for [`Confirmation::Unused`].
+    bits: AtomicU64,
 }
 
 impl Leases {
     pub(crate) const fn new() -> Self {
         Self {
-            at: AtomicU64::new(u64::MAX),
-            has_grace: AtomicBool::new(false),
-            usual_age_ms: AtomicU64::new(0),
+            bits: AtomicU64::new(u64::MAX),
         }
     }
 
-    /// Renews the leases. `None` if no other server can let this server's sessions expire.
-    pub fn confirm(&self, confirmation: Option<Confirmation>) {
-        let Some(confirmation) = confirmation else {
-            return self.at.store(u64::MAX, Ordering::Relaxed);
+    /// Renews the leases.
+    pub fn confirm(&self, confirmation: Confirmation) {
+        let bits = match confirmation {
+            Confirmation::Unused => u64::MAX,
+            Confirmation::OfLeader(at) => at.0 << 1,
+            Confirmation::OfLearner(at) => at.0 << 1 | 1,
         };
-        self.has_grace.store(confirmation.has_grace, Ordering::Relaxed);
-        self.usual_age_ms.store(confirmation.usual_age_ms, Ordering::Relaxed);
-        self.at.store(confirmation.at.0, Ordering::Relaxed);
+        self.bits.store(bits, Ordering::Release);
     }
 
-    /// Returns whether a global session with this timeout cannot have expired elsewhere.
-    #[must_use]
-    pub fn cover_timeout(&self, timeout_ms: u64, now: Millis) -> bool {
-        let confirmation = Confirmation {
-            at: Millis(self.at.load(Ordering::Relaxed)),
-            has_grace: self.has_grace.load(Ordering::Relaxed),
-            usual_age_ms: self.usual_age_ms.load(Ordering::Relaxed),
-        };
-        now <= confirmation.end_of_lease(timeout_ms)
+    #[inline]
+    fn confirmation(&self) -> Confirmation {
+        match self.bits.load(Ordering::Acquire) {
+            u64::MAX => Confirmation::Unused,
+            bits if bits & 1 == 0 => Confirmation::OfLeader(Millis(bits >> 1)),
+            bits => Confirmation::OfLearner(Millis(bits >> 1)),
+        }
     }
 
-    /// Returns whether a session may be answered. A local session cannot expire elsewhere.
+    /// Returns whether this server has been cut off for so long that a client with this timeout should try another one.
+    pub(crate) fn have_lapsed_for(&self, timeout_ms: u64, now: Millis) -> bool {
+        let confirmation = self.confirmation();
+        let session = SessionLease {
+            timeout_ms,
+            recorded_timeout_ms: timeout_ms,
+            confirmed_activity: Millis(0),
+        };
+        confirmation.at() != Some(Millis(0)) && !confirmation.keeps_connection(session, now)
+    }
+
+    /// See [`Confirmation::keeps_connection`]. A local session cannot expire elsewhere.
     #[must_use]
+    #[inline]
     pub fn cover(&self, session: &SessionHandle, now: Millis) -> bool {
-        self.cover_timeout(session.timeout_ms(), now) || session.is_local()
+        self.confirmation().keeps_connection(session.lease(), now) || session.is_local()
+    }
+
+    /// See [`Confirmation::accepts_read`]. `now` must not be earlier than the arrival of the read.
+    #[must_use]
+    #[inline]
+    pub fn cover_reads(&self, session: &SessionHandle, now: Millis) -> bool {
+        self.confirmation().accepts_read(session.lease(), now) || session.is_local()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_lease_ends_before_its_leader_can_expire_the_session() {
+        let (leader, learner) = (
+            Confirmation::OfLeader(Millis(5000)),
+            Confirmation::OfLearner(Millis(5000)),
+        );
+        for (confirmation, timeout_ms, recorded_timeout_ms, active, last_read, last_connected) in [
+            (learner, 10_000, 10_000, 2000, 11_000, 14_000),
+            (leader, 10_000, 10_000, 2000, 14_000, 14_000),
+            (learner, 30_000, 4000, 2000, 8600, 8600),
+            (learner, 4000, 30_000, 4000, 7600, 8600),
+            (learner, 1000, 1000, 5000, 5900, 6500),
+            (learner, 10_000, 10_000, 6000, 15_000, 15_000),
+        ] {
+            let session = SessionLease {
+                timeout_ms,
+                recorded_timeout_ms,
+                confirmed_activity: Millis(active),
+            };
+            let leases = Leases::new();
+            leases.confirm(confirmation);
+            let reads = [0, 1].map(|ms| leases.confirmation().accepts_read(session, Millis(last_read + ms)));
+            let stays = [0, 1].map(|ms| confirmation.keeps_connection(session, Millis(last_connected + ms)));
+            assert_eq!([reads, stays], [[true, false]; 2], "{confirmation:?}, {session:?}");
+        }
     }
 }

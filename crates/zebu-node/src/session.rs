@@ -7,10 +7,9 @@ use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use zebu_proto::{Millis, SessionId};
 
+use crate::expiry::Expiry;
+use crate::lease::SessionLease;
 use crate::node::LearnerKey;
-
-/// After a longer gap in a learner's reports, all its active sessions get grace. Short sessions get it earlier.
-pub const REPORT_GAP_MS_MAX: u64 = 1000;
 
 /// A session's timeout, last activity and closing flag. Shared between the `Node` and the code that reads from the
 /// session's connection.
@@ -18,6 +17,9 @@ pub struct SessionHandle {
     id: SessionId,
     timeout_ms: AtomicU64,
     touched_ms: AtomicU64,
+    /// See [`SessionLease`].
+    recorded_timeout_ms: AtomicU64,
+    confirmed_activity_ms: AtomicU64,
     is_closing: AtomicBool,
     is_local: AtomicBool,
 }
@@ -28,6 +30,8 @@ impl SessionHandle {
             id,
             timeout_ms: AtomicU64::new(timeout_ms),
             touched_ms: AtomicU64::new(now.0),
+            recorded_timeout_ms: AtomicU64::new(timeout_ms),
+            confirmed_activity_ms: AtomicU64::new(0),
             is_closing: AtomicBool::new(false),
             is_local: AtomicBool::new(false),
         }
@@ -74,15 +78,23 @@ impl SessionHandle {
         self.is_local.store(is_local, Ordering::Relaxed);
     }
 
-    /// Returns whether this session, last active at `active_at`, gets the benefit of the doubt when nothing is known of it
-    /// from `gap_start` to `now`.
-    ///
-    /// Clients send something in each third of their timeout, so one that was silent for two thirds had already stopped. A
-    /// short gap endangers no session, and must not delay the expiry of dead ones.
-    pub(crate) fn is_in_doubt(&self, active_at: Millis, gap_start: Millis, now: Millis) -> bool {
-        let timeout_ms = self.timeout_ms();
-        gap_start.since(active_at) < timeout_ms * 2 / 3
-            && now.since(gap_start) > (timeout_ms / 4).min(REPORT_GAP_MS_MAX)
+    #[inline]
+    pub(crate) fn lease(&self) -> SessionLease {
+        SessionLease {
+            timeout_ms: self.timeout_ms(),
+            recorded_timeout_ms: self.recorded_timeout_ms.load(Ordering::Relaxed),
+            confirmed_activity: Millis(self.confirmed_activity_ms.load(Ordering::Relaxed)),
+        }
+    }
+
+    /// Notes the timeout in the transaction that has created the session.
+    pub(crate) fn set_recorded_timeout(&self, timeout_ms: u64) {
+        self.recorded_timeout_ms.store(timeout_ms, Ordering::Relaxed);
+    }
+
+    /// Notes that no leader counts the session's timeout from a time before `at`.
+    pub(crate) fn confirm_activity(&self, at: Millis) {
+        self.confirmed_activity_ms.fetch_max(at.0, Ordering::Relaxed);
     }
 
     /// Returns the time at which the session will expire if the client stays idle. Expiry is checked at tick
@@ -110,8 +122,8 @@ pub struct SessionTracker {
     tick_ms: u64,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
-    /// The learner that has last reported a session as active, and when.
-    reports: BTreeMap<SessionId, (LearnerKey, Millis)>,
+    /// The learners that are out of contact, each with the time of its last report.
+    unheard: BTreeMap<LearnerKey, Millis>,
     /// Time of the last call to [`SessionTracker::next_expired`].
     checked_at: Option<Millis>,
 }
@@ -119,6 +131,25 @@ pub struct SessionTracker {
 struct Tracked {
     handle: Arc<SessionHandle>,
     bucket: u64,
+    /// See [`Expiry::kept_until`].
+    kept_until: Millis,
+    /// The learner on which the client was last active.
+    reporter: Option<LearnerKey>,
+}
+
+impl Tracked {
+    fn expiry(&self) -> Expiry {
+        Expiry {
+            timeout_ms: self.handle.timeout_ms(),
+            active_at: self.handle.touched(),
+            kept_until: self.kept_until,
+        }
+    }
+
+    fn prolong(&mut self, expiry: Expiry) {
+        self.handle.touch(expiry.active_at);
+        self.kept_until = expiry.kept_until;
+    }
 }
 
 impl SessionTracker {
@@ -129,7 +160,7 @@ impl SessionTracker {
             tick_ms: tick_ms.max(1),
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
-            reports: BTreeMap::new(),
+            unheard: BTreeMap::new(),
             checked_at: None,
         }
     }
@@ -170,21 +201,33 @@ impl SessionTracker {
         let bucket = self.bucket(handle.deadline());
         let session = handle.id();
         self.buckets.entry(bucket).or_default().insert(session);
-        self.sessions.insert(session, Tracked { handle, bucket });
-        self.reports.remove(&session);
+        self.sessions.insert(
+            session,
+            Tracked {
+                handle,
+                bucket,
+                kept_until: Millis(0),
+                reporter: None,
+            },
+        );
     }
 
     /// Stops tracking a session, so that another tracker can adopt it. Returns the session's handle.
     pub(crate) fn release(&mut self, session: SessionId) -> Option<Arc<SessionHandle>> {
         let tracked = self.sessions.remove(&session)?;
-        self.reports.remove(&session);
+
         self.leave_bucket(session, tracked.bucket);
         Some(tracked.handle)
     }
 
     /// Renews a live session with a newly negotiated timeout.
     pub fn renew(&mut self, session: SessionId, timeout_ms: u64, now: Millis) -> Option<Arc<SessionHandle>> {
-        let handle = self.handle(session).filter(|handle| !handle.is_closing())?.clone();
+        let tracked = self
+            .sessions
+            .get_mut(&session)
+            .filter(|tracked| !tracked.handle.is_closing())?;
+        tracked.reporter = None;
+        let handle = tracked.handle.clone();
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
         // Move the session to its new expiry bucket right away. Otherwise, a session whose timeout was shortened could
@@ -193,25 +236,27 @@ impl SessionTracker {
         Some(handle)
     }
 
-    /// Records a learner's report that a session's client was active.
-    pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, now: Millis) {
-        if let Some(tracked) = self.sessions.get(&session) {
-            tracked.handle.touch(now);
-            self.reports.insert(session, (learner, now));
+    /// Records a learner's report that `remaining_ms` of a session's timeout are left.
+    pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, remaining_ms: u64, now: Millis) {
+        let Some(tracked) = self.sessions.get_mut(&session) else {
+            return;
+        };
+        // A server that still has an abandoned connection reports older activity.
+        if tracked.reporter.is_none() || now.plus(remaining_ms) >= tracked.handle.deadline() {
+            tracked.reporter = Some(learner);
+        }
+        tracked.prolong(tracked.expiry().reported(remaining_ms, now));
+    }
+
+    /// Prolongs each session as `rule` says.
+    pub(crate) fn prolong_all(&mut self, rule: impl Fn(Expiry) -> Expiry) {
+        for tracked in self.sessions.values_mut() {
+            tracked.prolong(rule(tracked.expiry()));
         }
     }
 
-    /// Returns the sessions that are in doubt because `learner` has not reported since `last_report`.
-    pub(crate) fn unreported(
-        &self,
-        learner: LearnerKey,
-        last_report: Millis,
-        now: Millis,
-    ) -> impl Iterator<Item = &SessionHandle> {
-        self.reports.iter().filter_map(move |(session, (reporter, at))| {
-            let handle = self.handle(*session).filter(|_| *reporter == learner)?;
-            handle.is_in_doubt(*at, last_report, now).then_some(&**handle)
-        })
+    pub(crate) fn set_unheard(&mut self, learners: BTreeMap<LearnerKey, Millis>) {
+        self.unheard = learners;
     }
 
     /// Marks a session as closing. From then on, it accepts no requests, and client activity does not extend it.
@@ -264,8 +309,11 @@ impl SessionTracker {
             // The client may have been active since the session was put in this expiry bucket, because activity does
             // not move sessions between buckets. If the deadline has been extended, move the session to its new bucket
             // now.
-            let bucket = bucket_end(tracked.handle.deadline(), self.tick_ms).0;
-            if bucket > now.0 {
+            let unheard_since = tracked.reporter.and_then(|learner| self.unheard.get(&learner).copied());
+            let expiry = tracked.expiry();
+            if bucket_end(expiry.deadline(unheard_since), self.tick_ms) > now {
+                // A session that lives only by grace is examined at each tick, because its server may be heard again.
+                let bucket = bucket_end(expiry.deadline(None).max(now), self.tick_ms).0;
                 tracked.bucket = bucket;
                 self.buckets.entry(bucket).or_default().insert(session);
                 continue;

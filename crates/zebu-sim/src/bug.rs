@@ -161,7 +161,7 @@ pub enum Bug {
     ForwardedAfterPause,
     /// After a return to the same leader, a server forwards the writes again that the leader has already proposed.
     ProposedWriteRepeated,
-    /// A move that was lost with its leader is not recorded again.
+    /// A leader vouches for the moves of its predecessor although a voter has restarted.
     LostMoveForgotten,
     /// A held connection writes although its previous leader has not recorded moves.
     UnrecordedMovesIgnored,
@@ -183,10 +183,20 @@ pub enum Bug {
     GraceDenied,
     /// An observer master confirms a report of active sessions that it has not passed on.
     UnrelayedReportConfirmed,
-    /// Followers close short sessions while their leader is paused, although it can let none expire.
-    DoubtsIgnored,
-    /// The doubt of one voter renews the leases, although the leader has a quorum.
-    AnyDoubtTrusted,
+    /// The successor of a silent leader lets sessions expire before `syncLimit`.
+    ExpiredBeforeSyncLimit,
+    /// A silent leader is replaced early although a member runs Java.
+    EarlyFailoverBesideJava,
+    /// A leader keeps its terms although it had no room to record a move.
+    UnrecordedMoveHidden,
+    /// A learner reports old activity as new on each link.
+    OldActivityRepeated,
+    /// A leader confirms the report of a session that it is ending.
+    LateReportConfirmed,
+    /// A closeSession request is lost with its connection.
+    CloseDropped,
+    /// A server answers a read of a client that was silent, without asking the leader.
+    ReadWithoutLease,
     /// A leader counts the time in which it had no quorum against the sessions of absent learners.
     ExpiredWithoutQuorum,
     /// A server that holds clients applies the uncommitted end of its log before it knows the next leader.
@@ -283,8 +293,8 @@ impl Bug {
             Self::ParkedRepeated => Some(Fault::RepeatsParked),
             Self::ForwardedAfterPause => Some(Fault::ForwardsAfterPause),
             Self::ProposedWriteRepeated => Some(Fault::InHold(HoldFault::RepeatsProposed)),
-            Self::LostMoveForgotten => Some(Fault::InHold(HoldFault::ForgetsLostMove)),
-            Self::UnrecordedMovesIgnored => Some(Fault::InHold(HoldFault::TrustsAnyLeader)),
+            Self::LostMoveForgotten => Some(Fault::TrustsRestartedVoters),
+            Self::UnrecordedMovesIgnored => Some(Fault::TrustsAnyLeader),
             Self::KeeperOfferKept => Some(Fault::InHold(HoldFault::KeepsKeeperOffer)),
             Self::MissedLeaderVouchedFor => Some(Fault::VouchesForEarlierLeaders),
             Self::WokenLeaderAdmits => Some(Fault::TrustsOwnLeadership),
@@ -294,8 +304,12 @@ impl Bug {
             Self::ShortSessionHeld => Some(Fault::HoldsShortSessions),
             Self::GraceDenied => Some(Fault::DeniesGrace),
             Self::UnrelayedReportConfirmed => Some(Fault::ConfirmsUnrelayed),
-            Self::DoubtsIgnored => Some(Fault::IgnoresDoubts),
-            Self::AnyDoubtTrusted => Some(Fault::TrustsAnyDoubt),
+            Self::ExpiredBeforeSyncLimit => Some(Fault::ExpiresBeforeSyncLimit),
+            Self::EarlyFailoverBesideJava => Some(Fault::FailsOverBesideJava),
+            Self::UnrecordedMoveHidden => Some(Fault::HidesUnrecordedMoves),
+            Self::OldActivityRepeated => Some(Fault::ReportsWholeTimeouts),
+            Self::LateReportConfirmed => Some(Fault::ConfirmsLateReports),
+            Self::CloseDropped => Some(Fault::DropsCloses),
             Self::ExpiredWithoutQuorum => Some(Fault::ExpiresWithoutQuorum),
             Self::UncommittedAppliedEarly => Some(Fault::AppliesLogEarly),
             Self::PauseJudged => Some(Fault::JudgesAfterPause),
@@ -346,7 +360,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 107] = [
+    pub const ALL: [Self; 112] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -421,8 +435,13 @@ impl Bug {
         Self::ShortSessionHeld,
         Self::GraceDenied,
         Self::UnrelayedReportConfirmed,
-        Self::DoubtsIgnored,
-        Self::AnyDoubtTrusted,
+        Self::ExpiredBeforeSyncLimit,
+        Self::EarlyFailoverBesideJava,
+        Self::UnrecordedMoveHidden,
+        Self::OldActivityRepeated,
+        Self::LateReportConfirmed,
+        Self::CloseDropped,
+        Self::ReadWithoutLease,
         Self::ExpiredWithoutQuorum,
         Self::UncommittedAppliedEarly,
         Self::RoomIgnored,

@@ -25,8 +25,9 @@ struct Inner {
     /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
     keeper_offer: Cell<KeeperOffer>,
-    /// `None` unless the server has `linearizableReads`.
-    gated: Option<RefCell<Gated>>,
+    /// Whether the server has `linearizableReads`.
+    has_gate: bool,
+    gated: RefCell<Gated>,
 }
 
 /// The input of a connection whose reads need confirmations.
@@ -67,24 +68,26 @@ impl Socket {
             session: RefCell::new(None),
             in_flight: Cell::new(0),
             keeper_offer: Cell::default(),
-            gated: has_gate.then(RefCell::default),
+            has_gate,
+            gated: RefCell::default(),
         }))
     }
 
     pub(crate) fn has_gate(&self) -> bool {
-        self.0.gated.is_some()
+        self.0.has_gate
     }
 
     /// Takes new requests. Returns those that may be handled now, and whether the next one needs a confirmation.
-    pub(crate) fn admit(&self, mut frames: Vec<u8>) -> (Vec<u8>, bool) {
-        let Some(gated) = &self.0.gated else {
-            return (frames, false);
-        };
-        let Gated { gate, kept } = &mut *gated.borrow_mut();
+    pub(crate) fn admit(&self, mut frames: Vec<u8>, has_lease: bool) -> (Vec<u8>, bool) {
+        let Gated { gate, kept } = &mut *self.0.gated.borrow_mut();
         let is_waiting = !kept.is_empty() && !self.is_idle();
         kept.append(&mut frames);
         if is_waiting {
             return (Vec::new(), false);
+        }
+        if has_lease && !self.has_gate() {
+            *gate = ReadGate::default();
+            return (std::mem::take(kept), false);
         }
         gate.begin_pass(kept);
         let mut used = 0;
@@ -102,12 +105,7 @@ impl Socket {
 
     /// Returns whether requests are kept although their confirmation is complete.
     fn may_resume(&self) -> bool {
-        self.is_idle()
-            && self
-                .0
-                .gated
-                .as_ref()
-                .is_some_and(|gated| !gated.borrow().kept.is_empty())
+        self.is_idle() && !self.0.gated.borrow().kept.is_empty()
     }
 
     /// Returns this connection's session, if it has one.

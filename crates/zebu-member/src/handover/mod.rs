@@ -235,7 +235,9 @@ impl<O: Outside> Member<O> {
                 self.forward(out);
                 out.send_to_leader(&Signal::Pause.into());
             }
-            Step::Pausing { to, until } if have_paused && self.pending_syncs() == 0 || now >= until => {
+            Step::Pausing { to, until }
+                if have_paused && self.pending_syncs() == 0 && !self.has_handshakes() || now >= until =>
+            {
                 let until = Some(self.end_of_step(now));
                 self.handover.step = Step::Finishing { to, until };
                 return self.ask_peer(out, Peer::hand_over);

@@ -3,6 +3,7 @@
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::cell::Cell;
 
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{Epoch, Millis, SessionId, Zxid};
@@ -11,6 +12,7 @@ use zebu_tree::Tree;
 use super::confirming::Confirmations;
 use super::moves::shows_move;
 use super::requests::{Abandoned, PendingKind, Queued, Requester, answers};
+use super::resuming::Handshakes;
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::session::{Expired, SessionHandle, SessionTracker};
 
@@ -29,8 +31,10 @@ pub(super) struct Client<C> {
     /// Whether the history shows that the session has a newer connection. Only the current leader would refuse the
     /// writes of this one.
     pub(super) has_moved: bool,
-    /// `false` if the connection has outlived a leader that did not record moves. Its client may have left long ago.
-    pub(super) may_write: bool,
+    /// Whether the connection has outlived a role of this server.
+    pub(super) was_held: bool,
+    /// The activity that this learner has last reported for the connection.
+    pub(super) reported_activity: Cell<Option<Millis>>,
     /// Whether the session had earlier connections, whose writes may still be on their way.
     pub(super) is_resumed: bool,
 }
@@ -72,8 +76,7 @@ pub(super) struct Clients<C> {
     keys: BTreeMap<ConnId, Key>,
     /// The connection on which each session was last active.
     bound: BTreeMap<SessionId, ConnId>,
-    /// The transaction of the current epoch that records a session's move to a connection. Most connections have none.
-    pub(super) moves: BTreeMap<ConnId, Zxid>,
+    pub(super) handshakes: Handshakes<C>,
     /// Connections whose next request can be answered without waiting for a transaction.
     ready: Vec<Key>,
     /// The pending syncs, oldest first. A learner waits for the leader to confirm each, and a leader waits for a quorum.
@@ -93,7 +96,7 @@ impl<C: Connection> Clients<C> {
             free: Vec::new(),
             keys: BTreeMap::new(),
             bound: BTreeMap::new(),
-            moves: BTreeMap::new(),
+            handshakes: Handshakes::new(),
             ready: Vec::new(),
             syncs: VecDeque::new(),
             syncs_due: BTreeSet::new(),
@@ -101,7 +104,7 @@ impl<C: Connection> Clients<C> {
         }
     }
 
-    /// Tracks the sessions in `tree`, each with its full timeout, and forgets the syncs of the previous role.
+    /// Tracks the sessions in `tree`, and forgets the syncs of the previous role.
     pub(super) fn begin_role(&mut self, tree: &Tree, tick_ms: u64, now: Millis) {
         let before = core::mem::replace(&mut self.sessions, SessionTracker::new(tick_ms));
         self.syncs.clear();
@@ -112,7 +115,6 @@ impl<C: Connection> Clients<C> {
             // closing, or if it has negotiated a timeout that the new leader does not know.
             match before.handle(session) {
                 Some(handle) if !handle.is_closing() && handle.timeout_ms() == timeout_ms => {
-                    handle.touch(now);
                     self.sessions.adopt(handle.clone());
                 }
                 _ => {
@@ -148,7 +150,8 @@ impl<C: Connection> Clients<C> {
             queue: VecDeque::new(),
             is_cut_off: false,
             has_moved: false,
-            may_write: true,
+            was_held: false,
+            reported_activity: Cell::new(None),
             is_resumed: false,
         });
         let key = match self.free.pop() {
@@ -171,7 +174,7 @@ impl<C: Connection> Clients<C> {
     pub(super) fn remove(&mut self, conn: ConnId) -> Option<(Client<C>, bool)> {
         let key = self.keys.remove(&conn)?;
         let client = self.slots[key].take();
-        self.moves.remove(&conn);
+
         self.confirmations.remove(key);
         self.free.push(key);
         self.ready.retain(|ready| *ready != key);
@@ -335,8 +338,7 @@ impl<C: Connection> Clients<C> {
             None => return false,
         };
         let Some(key) = self.key(conn) else { return true };
-        // A sync is not answered before the session's move is committed.
-        let wanted = self.moves.get(&conn).map_or(wanted, |moved_at| wanted.max(*moved_at));
+
         let waiting = self.get_mut(key).and_then(|client| {
             client.queue.iter_mut().find_map(|queued| match &mut queued.kind {
                 PendingKind::Sync { due: due @ None, .. } | PendingKind::EarlierWrites { due: due @ None } => Some(due),

@@ -165,7 +165,7 @@ impl Deciding {
     }
 }
 
-impl<C: Connection> Learning<C> {
+impl Learning {
     /// Asks the leader to close a session that an earlier leader had begun to end.
     pub(super) fn ask_to_close(&mut self, session: SessionId) {
         let request = SessionRequest {

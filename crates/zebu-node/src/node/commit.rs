@@ -14,6 +14,7 @@ use super::connect::response;
 use super::deciding::Deciding;
 use super::history::InFlight;
 use super::hold::HoldFault;
+use super::moves::is_move;
 use super::reply::{RequestedOps, encode_reply};
 use super::requests::{PendingKind, Requester};
 use super::{Common, Duty, Node};
@@ -130,11 +131,15 @@ impl<C: Connection> Node<C> {
         let zxid = record.header.zxid;
         let common = &mut self.common;
         replica.held_reads_until = Millis(0);
-        if matches!(self.duty, Duty::Looking) && zxid.epoch() <= common.hold.epoch {
-            common.hold.end_of_epoch = zxid;
-            if let Some(key) = common.clients.confirm_syncs_before(record, common.hold.epoch) {
-                common.answer_reads(key, replica, watches, outputs);
-            }
+        if matches!(self.duty, Duty::Looking)
+            && zxid.epoch() <= common.hold.epoch
+            && let Some(key) = common.clients.confirm_syncs_before(record, common.hold.epoch)
+        {
+            common.answer_reads(key, replica, watches, outputs);
+        }
+        if is_move(&record.header) {
+            common.clients.handshakes.note_move(&record.header);
+            common.closes.note_move(&record.header);
         }
         // In another role, nothing says that a quorum has acknowledged the transaction to the leader that made it.
         if common.clients.confirmations.is_answered_by(&record.header) && matches!(self.duty, Duty::Learning(_)) {
@@ -182,9 +187,12 @@ impl<C: Connection> Node<C> {
         if let (Duty::Learning(learning), Txn::CreateSession { timeout_ms }) = (&self.duty, &record.txn) {
             common.learn_of_session(record.header.session, *timeout_ms, learning.seen_at);
         }
-        if let Txn::CreateSession { .. } = record.txn
+        if let Txn::CreateSession { timeout_ms } = record.txn
             && let Some(handle) = common.clients.sessions.handle(record.header.session)
         {
+            if !marks_session {
+                handle.set_recorded_timeout(u64::try_from(timeout_ms).unwrap_or(0));
+            }
             handle.set_local(false);
         }
         if marks_session {
@@ -224,6 +232,7 @@ impl<C: Connection> Node<C> {
             Duty::Looking if common.has(HoldFault::KeepsEnded) => return,
             Duty::Deciding(_) | Duty::ReadOnly | Duty::Looking => {}
         }
+        common.closes.forget(session);
         common.clients.session_closed(session, asked_by, outputs);
     }
 }
@@ -231,7 +240,7 @@ impl<C: Connection> Node<C> {
 impl<C: Connection> Common<C> {
     /// If this transaction is part of closing a session, returns that session, so that the deletion of its ephemeral
     /// nodes can be audited. Only leaders and standalone servers audit these deletions, so other roles get `None`.
-    fn ended_session(&self, duty: &Duty<C>, in_flight: &InFlight) -> Option<SessionId> {
+    fn ended_session(&self, duty: &Duty, in_flight: &InFlight) -> Option<SessionId> {
         let InFlight { record, requester } = in_flight;
         let session = record.header.session;
         let is_closing = || {
@@ -301,16 +310,15 @@ impl<C: Connection> Common<C> {
                 // Check that the session is still open. It may have expired while its creation was being committed.
                 let handle = self.clients.sessions.handle(session);
                 match handle.filter(|handle| !handle.is_closing()) {
-                    Some(handle) => outputs.established(&conn, handle, &response(handle, read_only.map(|_| false))),
+                    Some(handle) => {
+                        handle.confirm_activity(queued.received);
+                        outputs.established(&conn, handle, &response(handle, read_only.map(|_| false)));
+                    }
                     None => outputs.close(&conn, Close::Now),
                 }
                 return;
             }
-            PendingKind::Claim if matches!(record.txn, Txn::Error { .. }) => {
-                client.has_moved = true;
-                return outputs.close(&client.conn, Close::Now);
-            }
-            PendingKind::Claim => return outputs.caught_up(&client.conn),
+
             // The client has moved to another server. Close this connection so that its remaining requests cannot take
             // effect after those sent to the other server. Source: `FinalRequestProcessor`, ZOOKEEPER-710.
             PendingKind::Write(_) | PendingKind::Forwarded(_) if is_moved(&record.txn) => {
@@ -398,7 +406,6 @@ impl<C: Connection> Common<C> {
                 PendingKind::Dropped
                 | PendingKind::Write(_)
                 | PendingKind::Forwarded(_)
-                | PendingKind::Claim
                 | PendingKind::Unconfirmed
                 | PendingKind::Connect { .. } => {}
             }

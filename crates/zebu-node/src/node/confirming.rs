@@ -4,12 +4,14 @@
 //! further request until that entry is gone. The README of `zebu-member` explains why a confirmation is proof.
 
 use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
 
+use zebu_proto::client::MultiRequest;
 use zebu_proto::txn::TxnHeader;
 use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::clients::{Clients, Key, Syncer};
-use super::moves::claim_body;
+
 use super::requests::{PendingKind, Queued, SessionRequest};
 use super::{Duty, Node};
 use crate::connection::Connection;
@@ -108,12 +110,14 @@ impl<C: Connection> Node<C> {
             _ => (common.take_session_id(), Xid(1)),
         };
         common.clients.confirmations.last_txn = Some((session, xid));
+        let mut body = Vec::new();
+        MultiRequest { ops: Vec::new() }.encode(&mut body);
         let request = SessionRequest {
             session,
             ids: &[],
             xid,
             op: OpCode::Multi.code(),
-            body: &claim_body(),
+            body: &body,
         };
         let learning = self.duty.learning().expect("a leader confirms by a sync");
         learning.forward(&request, request.body);

@@ -10,7 +10,8 @@ use zebu_proto::{Millis, OpCode, SessionId, Xid};
 use super::clients::{Key, Syncer};
 use super::learn::Learning;
 use super::requests::{PendingKind, Queued, Requester};
-use super::{Common, Duty, Node, Now, PendingConnect};
+use super::resuming::Revalidation;
+use super::{Common, Duty, Node, Now, Owner, PendingConnect};
 use crate::connection::{Close, Connection, Outputs};
 use crate::read::Replica;
 use crate::room::Shortage;
@@ -42,9 +43,9 @@ impl<C: Connection> Node<C> {
         let makes_local = common.config.local_sessions && !self.duty.is_alone();
         let is_global = if is_new { !makes_local } else { !is_local };
         if is_global
-            && !replica
+            && replica
                 .leases()
-                .cover_timeout(timeout_ms.unsigned_abs().into(), now.mono)
+                .have_lapsed_for(timeout_ms.unsigned_abs().into(), now.mono)
         {
             // This server is cut off. Whatever it knows of the session may be out of date.
             return outputs.close(conn, Close::Now);
@@ -75,9 +76,20 @@ impl<C: Connection> Node<C> {
             Duty::Deciding(_) | Duty::Learning(_) if is_local => {
                 self.renew_local_session(conn, request, timeout_ms, now, outputs);
             }
-            Duty::Deciding(deciding) => deciding.renew_session(common, conn, request, timeout_ms, now, outputs),
+            Duty::Deciding(deciding) => {
+                let resumption = deciding.renew_session(common, request.session, Owner::Here, timeout_ms, now, outputs);
+                let reply = resumption.map_or(Revalidation::Expired, Revalidation::Resumed);
+                common
+                    .clients
+                    .handshakes
+                    .insert(conn, request, timeout_ms, now.mono, Some(reply));
+                if !common.handshakes_await_quorum {
+                    self.revalidated(request.session, reply, now, outputs);
+                }
+            }
             Duty::Learning(learning) => {
                 learning.seen_at = now.mono;
+                common.closes.forget(request.session);
                 learning.revalidate(&mut common.clients, conn, request, timeout_ms, outputs);
             }
         }
@@ -115,7 +127,7 @@ impl<C: Connection> Common<C> {
         handle: &Arc<SessionHandle>,
         read_only: Option<bool>,
         resumption: Option<Resumption>,
-        learning: Option<&mut Learning<C>>,
+        learning: Option<&mut Learning>,
         outputs: &mut impl Outputs<C>,
     ) {
         let session = handle.id();
@@ -125,12 +137,9 @@ impl<C: Connection> Common<C> {
             client.is_resumed = true;
         }
         if let (Some(resumption), Some(client)) = (resumption, self.clients.get_mut(key)) {
-            client.since = client.since.max(resumption.since);
+            client.since = resumption.since;
             // Without a record of the move, the next leader cannot know that this is the session's newest connection.
             client.has_moved = !resumption.is_recorded;
-            if resumption.is_recorded {
-                self.clients.moves.insert(conn.id(), resumption.since);
-            }
         }
         if self.queue_catch_up(conn, key, session, resumption, learning) {
             outputs.begin_catch_up(conn);
@@ -150,7 +159,7 @@ impl<C: Connection> Common<C> {
         key: Key,
         session: SessionId,
         resumption: Option<Resumption>,
-        learning: Option<&mut Learning<C>>,
+        learning: Option<&mut Learning>,
     ) -> bool {
         let due = match learning.filter(|learning| resumption.is_none() && learning.has_left_behind(session)) {
             // The session's earlier writes may still be in transit to the leader. Wait for them by sending a `sync`,

@@ -10,11 +10,10 @@ use zebu_proto::{SessionId, Xid};
 use zebu_tree::Pending;
 
 use super::closing::Endings;
-use super::connect::refuse;
 use super::local::RecentlyEndedSessions;
 use super::reconfig::{Membership, ReconfigRefusal};
 use super::requests::Requester;
-use super::{Common, Duty, LearnerKey, Node, NodeConfig, Now, Owner, PendingConnect};
+use super::{Common, Duty, LearnerKey, Node, NodeConfig, Now, Owner};
 use crate::connection::{Connection, Outputs};
 use crate::container::Sweep;
 use crate::gathering::Gathering;
@@ -128,30 +127,26 @@ impl Deciding {
         self.propose(&mut common.history, record, requester);
     }
 
+    /// Gives a live session to a new connection on `owner`, and closes its older connections to this server.
     pub(super) fn renew_session<C: Connection>(
         &mut self,
         common: &mut Common<C>,
-        conn: &C,
-        request: &PendingConnect,
+        session: SessionId,
+        owner: Owner,
         timeout_ms: i32,
         now: Now,
         outputs: &mut impl Outputs<C>,
-    ) {
-        let session = request.session;
+    ) -> Option<Resumption> {
+        let clients = &mut common.clients;
+        clients.handshakes.cancel(session, outputs);
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-        let renewed = common.clients.sessions.renew(session, timeout_ms, now.mono);
-        let Some(handle) = renewed else {
-            return refuse(conn, request.read_only, false, outputs);
-        };
-        let resumption = Some(self.move_session(common, session, Owner::Here, now));
-        common.resume(
-            conn,
-            &handle,
-            request.read_only.map(|_| false),
-            resumption,
-            None,
-            outputs,
-        );
+        clients.sessions.renew(session, timeout_ms, now.mono)?;
+        if let Owner::Learner(learner) = owner {
+            clients.sessions.reported(session, learner, timeout_ms, now.mono);
+        }
+        clients.close(session, outputs);
+        common.closes.forget(session);
+        Some(self.move_session(common, session, owner, now))
     }
 
     /// Closes sessions that own ephemeral nodes but are missing from the session tracker.
@@ -237,12 +232,14 @@ impl<C: Connection> Node<C> {
         let Duty::Deciding(deciding @ Deciding { leading: Some(_), .. }) = &mut self.duty else {
             return None;
         };
-        let clients = &mut self.common.clients;
-        let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-        clients.sessions.renew(session, timeout_ms, now.mono)?;
-        clients.sessions.reported(session, learner, now.mono);
-        clients.close(session, outputs);
-        Some(deciding.move_session(&mut self.common, session, Owner::Learner(learner), now))
+        deciding.renew_session(
+            &mut self.common,
+            session,
+            Owner::Learner(learner),
+            timeout_ms,
+            now,
+            outputs,
+        )
     }
 
     /// Returns how many `sync` requests this leader has received from its own clients since the last call. The caller

@@ -4,11 +4,10 @@
 //! flight as on a learner, but all output is [`Withheld`]. What is left in the queues goes to the next leader (`repeat`).
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 
-use zebu_proto::{Epoch, Zxid};
+use zebu_proto::Epoch;
 
-use super::clients::{Client, Clients, Key};
+use super::clients::{Client, Key};
 use super::hold_report::{HoldReport, Loss};
 use super::moves::shows_move;
 use super::requests::{Abandoned, PendingKind, answers};
@@ -29,23 +28,16 @@ pub enum HoldFault {
     KeepsEnded,
     /// After a return to the same leader, the writes that it has already proposed are forwarded again.
     RepeatsProposed,
-    /// A move that was lost with its leader is not recorded again.
-    ForgetsLostMove,
-    /// A held connection writes although a leader has not recorded moves.
-    TrustsAnyLeader,
     /// A connection that was offered Keeper's writes continues under a leader that lacks them.
     KeepsKeeperOffer,
 }
 
-/// What a server knows about the leader under which its held clients continue.
+/// What a server knows about the leader under which its held clients continue. That leader's history must show every move
+/// since the clients were last served.
 #[derive(Clone, Copy, Debug)]
 pub struct NextLeader {
     /// The leader's epoch.
     pub epoch: Epoch,
-    /// Whether the history shows every move that happened under earlier leaders while the clients were connected.
-    pub has_all_moves: bool,
-    /// Whether the leader records moves, and so checks claims.
-    pub records_moves: bool,
     /// Whether this server has received all that the leader has proposed. Observers receive only what is committed.
     pub has_proposals: bool,
 }
@@ -55,8 +47,6 @@ pub struct NextLeader {
 pub(super) struct Hold {
     /// The epoch in which the clients were last served.
     pub(super) epoch: Epoch,
-    /// The last applied transaction of that epoch. Under another leader, all later ones of that epoch are lost for good.
-    pub(super) end_of_epoch: Zxid,
     pub(super) report: HoldReport,
 }
 
@@ -77,7 +67,7 @@ impl<C: Connection> Node<C> {
         let history = &self.common.history;
         self.common.hold = Hold {
             epoch: history.begun.epoch(),
-            end_of_epoch: history.applied,
+
             report: HoldReport::default(),
         };
         let is_arriving = |kind: &PendingKind| {
@@ -107,17 +97,9 @@ impl<C: Connection> Node<C> {
         self.end_role(outputs)
     }
 
-    /// Returns what has become of the connections in the hold that has just ended. Call this after the requests that have
-    /// waited, because a write among them closes a connection that was kept only for reads.
+    /// Returns what has become of the connections in the hold that has just ended.
     pub fn take_hold_report(&mut self) -> HoldReport {
-        let mut report = core::mem::take(&mut self.common.hold.report);
-        let clients = self.common.clients.all();
-        let writers = clients.filter(|client| !client.may_write && client.is_cut_off).count();
-        let writers = writers.min(report.kept_for_reads);
-        report.kept -= writers;
-        report.kept_for_reads -= writers;
-        report.lose(Loss::UnrecordedMoves, writers);
-        report
+        core::mem::take(&mut self.common.hold.report)
     }
 
     /// Sends the held clients their output, closes the connections that cannot continue, and repeats the unanswered
@@ -141,9 +123,7 @@ impl<C: Connection> Node<C> {
         let has_moved = |_: &Common<C>, _, client: &Client<C>| client.has_moved.then_some(Loss::Moved);
         self.dismiss(has_moved, Close::Now, &mut abandoned, outputs);
         withheld.deliver(outputs);
-        if !leader.has_all_moves && !self.common.has(HoldFault::TrustsAnyLeader) {
-            self.common.clients.forbid_global_writes();
-        }
+
         let proposed_of = |key| proposed.get(&key).copied().unwrap_or(0);
         let has_keeper_writes = replica.has_keeper_writes() || self.common.has(HoldFault::KeepsKeeperOffer);
         let loss = |common: &Common<C>, key, client: &Client<C>| {
@@ -155,11 +135,11 @@ impl<C: Connection> Node<C> {
         self.dismiss(loss, Close::AfterOutput, &mut abandoned, outputs);
         self.take_over_sessions(leader, now);
         for key in self.common.clients.keys() {
-            self.repeat_requests(replica, key, proposed_of(key), leader, now, outputs);
+            self.repeat_requests(replica, key, proposed_of(key), leader, now);
         }
         let Common { clients, hold, .. } = &mut self.common;
         hold.report.kept = clients.all().count();
-        hold.report.kept_for_reads = clients.all().filter(|client| !client.may_write).count();
+
         abandoned
     }
 
@@ -250,13 +230,10 @@ impl<C: Connection> Common<C> {
         if !is_served && !self.has(HoldFault::KeepsEnded) {
             return Some(Loss::Ended);
         }
-        if self.has_lost_move(client, leader) && !(client.may_write && leader.records_moves) {
-            return Some(Loss::Moved);
-        }
-        let may_repeat = client.may_write && (leader.has_proposals || !is_same_leader);
+
+        let may_repeat = leader.has_proposals || !is_same_leader;
         let writes = client.queue.iter().filter(|queued| queued.kind.needs_transaction());
         let is_stuck = |kind: &PendingKind| match kind {
-            PendingKind::Claim => !may_repeat || !leader.records_moves,
             PendingKind::Forwarded(_) => !may_repeat,
             // A leader keeps no copy of the writes of its own clients.
             _ => true,
@@ -265,33 +242,10 @@ impl<C: Connection> Common<C> {
         lost.any(|queued| is_stuck(&queued.kind))
             .then_some(Loss::UnknownOutcome)
     }
-
-    /// Returns whether the transaction that recorded a session's move to this connection was lost with its leader.
-    pub(super) fn has_lost_move(&self, client: &Client<C>, leader: NextLeader) -> bool {
-        let moved_at = self.clients.moves.get(&client.conn.id());
-        leader.epoch != self.hold.epoch
-            && moved_at.is_some_and(|moved_at| *moved_at > self.hold.end_of_epoch)
-            && !self.has(HoldFault::ForgetsLostMove)
-    }
 }
 
 impl<C> Common<C> {
     pub(super) fn has(&self, fault: HoldFault) -> bool {
         cfg!(feature = "faults") && self.fault == Some(fault)
-    }
-}
-
-impl<C: Connection> Clients<C> {
-    /// Makes the connections of global sessions close at their next write. Local sessions cannot move.
-    fn forbid_global_writes(&mut self) {
-        let is_global = |key: &Key| {
-            let client = self.get(*key);
-            client.is_some_and(|client| self.local.handle(client.conn.session()).is_none())
-        };
-        for key in self.keys().into_iter().filter(is_global).collect::<Vec<_>>() {
-            if let Some(client) = self.get_mut(key) {
-                client.may_write = false;
-            }
-        }
     }
 }

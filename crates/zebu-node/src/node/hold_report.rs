@@ -6,7 +6,7 @@ use core::fmt;
 /// Why a connection has not outlived a change of leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// The server holds no clients.
+    /// The server or its last leader holds no clients.
     NotHeld,
     /// The server stops.
     Stopping,
@@ -24,18 +24,14 @@ pub enum Loss {
     DiskFull,
     /// Too much output was withheld.
     TooMuchOutput,
-    /// The leader ties sessions to the link that has ended.
-    LinkOwnedSessions,
     /// The handshake was unfinished.
     Handshake,
-    /// The session has a newer connection, or its move to this one is not in the history and cannot be recorded.
+    /// The session has a newer connection, or the next leader cannot rule that out.
     Moved,
     /// The session has ended, or the next leader knows another timeout for it.
     Ended,
     /// A write is not in the history, and cannot be forwarded again.
     UnknownOutcome,
-    /// A write has waited, and an earlier leader has not recorded which sessions moved.
-    UnrecordedMoves,
     /// The client was offered ClickHouse Keeper's writes, and the next leader does not carry them out.
     KeeperWrites,
 }
@@ -51,7 +47,7 @@ impl Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotHeld => "holdClientsMs is 0",
+            Self::NotHeld => "holdClientsMs is 0, or the leader ran Java or an earlier zebu, or had a full disk",
             Self::Stopping => "this server stops",
             Self::NotServing => "this server serves no such clients in its new role",
             Self::TimeOver => "no leader in time (holdClientsMs)",
@@ -60,12 +56,10 @@ impl fmt::Display for Loss {
             Self::NewTree => "the tree was replaced or cut back",
             Self::DiskFull => "the disk is full",
             Self::TooMuchOutput => "too much output waited",
-            Self::LinkOwnedSessions => "the leader would refuse their writes on the new link",
             Self::Handshake => "handshake unfinished",
             Self::Moved => "session may have moved",
             Self::Ended => "session ended or has another timeout",
             Self::UnknownOutcome => "a write cannot be forwarded again",
-            Self::UnrecordedMoves => "a write after a leader that has not recorded which sessions moved",
             Self::KeeperWrites => "the new leader lacks the Keeper writes that they were offered (keeper.enable)",
         })
     }
@@ -76,8 +70,6 @@ impl fmt::Display for Loss {
 pub struct HoldReport {
     /// Number of connections that continue.
     pub kept: usize,
-    /// How many of them will be closed at their next write, because a leader has not recorded moves.
-    pub kept_for_reads: usize,
     /// Number of writes that were forwarded again.
     pub repeated_writes: usize,
     /// Number of closed connections for each reason.

@@ -1,5 +1,6 @@
 //! Ends connections before their sessions can expire on other servers, and keeps the sessions of a learner that is cut off.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use zebu_proto::{Millis, SessionId};
@@ -7,7 +8,7 @@ use zebu_proto::{Millis, SessionId};
 use super::hold_report::Loss;
 use super::{LearnerKey, Node, Now};
 use crate::connection::{Close, ConnId, Connection, Outputs};
-use crate::lease::GRACE_MS;
+use crate::expiry::Expiry;
 use crate::read::Replica;
 use crate::session::SessionHandle;
 
@@ -44,27 +45,30 @@ impl<C: Connection> Node<C> {
         self.common.clients.all().next().is_some()
     }
 
-    /// Records a learner's report that a session's client was active.
-    pub fn active_on_learner(&mut self, learner: LearnerKey, session: SessionId, now: Now) {
-        self.common.clients.sessions.reported(session, learner, now.mono);
+    /// Records a learner's report that `remaining_ms` of a session's timeout are left. Returns `false` if the report comes
+    /// too late, and the learner cannot know that yet: the end of the session is decided, but not applied.
+    pub fn active_on_learner(&mut self, learner: LearnerKey, session: SessionId, remaining_ms: u64, now: Now) -> bool {
+        let sessions = &mut self.common.clients.sessions;
+        sessions.reported(session, learner, remaining_ms, now.mono);
+        sessions.handle(session).is_none_or(|handle| !handle.is_closing())
     }
 
-    /// Gives grace to the sessions of a learner whose reports have stopped: nobody can know whether their clients are
-    /// silent. Their timeouts start again at `restart`, plus the time to reconnect. Returns the sessions with their timeouts.
-    pub fn give_grace(
-        &self,
-        learner: LearnerKey,
-        last_report: Millis,
-        restart: Millis,
-        now: Millis,
-    ) -> Vec<(SessionId, u64)> {
-        let extend = |session: &SessionHandle| {
-            session.touch(restart.plus(GRACE_MS));
-            (session.id(), session.timeout_ms())
-        };
-        self.sessions()
-            .unreported(learner, last_report, now)
-            .map(extend)
-            .collect()
+    /// Sets the learners that are out of contact, each with the time of its last report. Their sessions get grace.
+    pub fn give_grace(&mut self, learners: BTreeMap<LearnerKey, Millis>) {
+        self.common.clients.sessions.set_unheard(learners);
+    }
+
+    /// Prolongs each global session as `rule` says.
+    pub fn prolong_sessions(&mut self, rule: impl Fn(Expiry) -> Expiry) {
+        self.common.clients.sessions.prolong_all(rule);
+    }
+
+    /// Renews the leases of the held connections for a new leader, which has started all timeouts after `at`.
+    pub fn confirm_all_activity(&self, at: Millis) {
+        let clients = &self.common.clients;
+        let handles = clients
+            .all()
+            .filter_map(|client| clients.sessions.handle(client.conn.session()));
+        handles.for_each(|handle| handle.confirm_activity(at));
     }
 }

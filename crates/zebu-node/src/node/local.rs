@@ -148,6 +148,7 @@ impl<C: Connection> Node<C> {
             return;
         };
         let timeout_ms = i32::try_from(handle.timeout_ms()).unwrap_or(i32::MAX);
+        handle.confirm_activity(now.mono);
         clients.sessions.adopt(handle);
         match &mut self.duty {
             Duty::Learning(learning) => learning.create_session(session, timeout_ms),

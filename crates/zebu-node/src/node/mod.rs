@@ -25,18 +25,20 @@ use self::deciding::{Deciding, Leading};
 use self::history::History;
 use self::hold::{Hold, HoldFault};
 use self::learn::Learning;
+use self::owed_closes::OwedCloses;
 use self::reconfig::Membership;
 use self::requests::Abandoned;
 use self::withheld::Withheld;
 use crate::connection::{Close, Connection, Outputs};
 use crate::container::ContainerConfig;
 use crate::host::Host;
-use crate::lease::{GRACE_MS, full_lease_ms};
+
 use crate::log_batch::LogBatch;
 use crate::read::Replica;
 use crate::room::Shortage;
 use crate::session::SessionTracker;
 
+pub(crate) mod activity;
 mod batches;
 mod clients;
 mod closing;
@@ -53,6 +55,7 @@ pub(crate) mod learn;
 mod lease;
 mod local;
 mod moves;
+mod owed_closes;
 mod prepare;
 pub(crate) mod reconfig;
 mod record_limit;
@@ -61,6 +64,7 @@ mod repeat;
 mod reply;
 pub(crate) mod requests;
 pub(crate) mod restore;
+pub(crate) mod resuming;
 mod sessions_in_flight;
 mod withheld;
 
@@ -153,7 +157,7 @@ enum Owner {
 /// The part of a server that handles sessions and turns writes into transactions. See the crate documentation.
 pub struct Node<C> {
     common: Common<C>,
-    duty: Duty<C>,
+    duty: Duty,
     /// The output for the clients, while they are held.
     withheld: Option<Withheld<C>>,
 }
@@ -178,6 +182,9 @@ struct Common<C> {
     hands_over_when_full: bool,
     /// See [`Node::record_moves`].
     records_moves: bool,
+    /// See [`Node::await_quorum_for_handshakes`].
+    handshakes_await_quorum: bool,
+    closes: OwedCloses,
     hold: Hold,
     /// `None`, except in simulated servers.
     fault: Option<HoldFault>,
@@ -185,7 +192,7 @@ struct Common<C> {
 
 /// State that is specific to a server's current role.
 #[allow(clippy::large_enum_variant, reason = "a server has one of these")]
-enum Duty<C> {
+enum Duty {
     /// The server is looking for a leader and is not serving clients.
     Looking,
     /// The server has no leader and serves only read-only clients.
@@ -193,10 +200,10 @@ enum Duty<C> {
     /// The server is standalone or leads an ensemble.
     Deciding(Deciding),
     /// The server follows or observes a leader.
-    Learning(Learning<C>),
+    Learning(Learning),
 }
 
-impl<C> Duty<C> {
+impl Duty {
     const fn is_alone(&self) -> bool {
         matches!(self, Self::Deciding(Deciding { leading: None, .. }))
     }
@@ -208,7 +215,7 @@ impl<C> Duty<C> {
         }
     }
 
-    const fn learning(&mut self) -> Option<&mut Learning<C>> {
+    const fn learning(&mut self) -> Option<&mut Learning> {
         match self {
             Self::Learning(learning) => Some(learning),
             Self::Looking | Self::ReadOnly | Self::Deciding(_) => None,
@@ -298,6 +305,8 @@ impl<C: Connection> Node<C> {
                 log_room_bytes: u64::MAX,
                 hands_over_when_full: false,
                 records_moves: false,
+                handshakes_await_quorum: false,
+                closes: OwedCloses::default(),
                 hold: Hold::default(),
                 fault: None,
             },
@@ -332,12 +341,9 @@ impl<C: Connection> Node<C> {
             "a leader must have applied its whole history"
         );
         common.begin_role(replica, Some(epoch), now);
-        // The leases of very short sessions may outlast their timeouts.
+        // Held sessions start their timeouts again, like all others.
         for session in common.clients.sessions.page(None, usize::MAX) {
-            session.touch(
-                now.mono
-                    .plus(GRACE_MS.saturating_sub(full_lease_ms(session.timeout_ms()))),
-            );
+            session.touch(now.mono);
         }
         common.history.digests.trust();
         replica.lead_from(Zxid::epoch_start(epoch));
@@ -410,9 +416,7 @@ impl<C: Connection> Node<C> {
             .filter(|requester| clients.key(requester.conn).is_none());
         gone.filter_map(|requester| requester.bytes)
             .for_each(|bytes| abandoned.add(bytes));
-        if let Duty::Learning(learning) = &duty {
-            learning.waiting().for_each(|conn| outputs.close(conn, Close::Now));
-        }
+        clients.handshakes.cancel_all(outputs);
         abandoned
     }
 

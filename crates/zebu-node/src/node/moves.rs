@@ -4,9 +4,6 @@
 //! server that still has the old connection could forward a late write to the next leader. The README of `zebu-member`
 //! has the rules.
 
-use alloc::vec::Vec;
-
-use zebu_proto::client::MultiRequest;
 use zebu_proto::quorum::Resumption;
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
 use zebu_proto::{ErrorCode, SessionId, Xid, Zxid};
@@ -26,11 +23,27 @@ impl<C: Connection> Node<C> {
         self.common.records_moves = records_moves;
     }
 
-    /// Records a move for which there was no room, because the session's client now asks a learner for a sync.
-    pub fn learner_syncs(&mut self, session: SessionId, now: Now) {
-        if let Duty::Deciding(deciding) = &mut self.duty {
-            deciding.record_postponed_move(&mut self.common, session, now);
+    /// Records the moves for which there was no room, once there is. Returns whether this leader has then made a record of
+    /// every move.
+    pub fn record_postponed_moves(&mut self, now: impl FnOnce() -> Now) -> bool {
+        let Duty::Deciding(deciding) = &mut self.duty else {
+            return true;
+        };
+        let Some(leading) = deciding
+            .leading
+            .as_mut()
+            .filter(|leading| !leading.postponed_moves.is_empty())
+        else {
+            return true;
+        };
+        if self.common.shortage() == Shortage::Exhausted {
+            return false;
         }
+        let now = now();
+        for session in core::mem::take(&mut leading.postponed_moves) {
+            deciding.record_move(&mut self.common, session, now);
+        }
+        true
     }
 }
 
@@ -63,40 +76,11 @@ impl Deciding {
         }
     }
 
-    /// Records a session's move if that was postponed, and returns the transaction. Call this before each write and each
-    /// sync.
-    #[inline]
-    pub(super) fn record_postponed_move<C: Connection>(
-        &mut self,
-        common: &mut Common<C>,
-        session: SessionId,
-        now: Now,
-    ) -> Option<Zxid> {
-        let is_due = self.leading.as_mut()?.postponed_moves.remove(&session);
-        is_due.then(|| self.record_move(common, session, now))
-    }
-
-    fn record_move<C: Connection>(&mut self, common: &mut Common<C>, session: SessionId, now: Now) -> Zxid {
+    fn record_move<C: Connection>(&mut self, common: &mut Common<C>, session: SessionId, now: Now) {
         let context = self.context(&common.history, session, MOVE_XID, &[], true, now);
         let record = self.pending.refuse(&context, ErrorCode::SessionMoved);
         self.propose(&mut common.history, record, None);
-        context.zxid
     }
-}
-
-/// Returns the body of a *claim*: the empty multi by which a connection records its move again, after the first record was
-/// lost with its leader. Like any write, a claim fails if another server owns the session.
-pub(super) fn claim_body() -> Vec<u8> {
-    let mut body = Vec::new();
-    MultiRequest { ops: Vec::new() }.encode(&mut body);
-    body
-}
-
-/// Returns the xid of the claim for the `lost` move. It differs between moves, so that no connection takes the claim of
-/// another one for its own.
-pub(super) const fn claim_xid(lost: Zxid) -> Xid {
-    let number = (lost.epoch().0 & 0x3f) << 24 | lost.counter() & 0xff_ffff;
-    Xid(MOVE_XID.0 + 1 + number.cast_signed())
 }
 
 /// Returns whether a transaction only records a move.

@@ -1,6 +1,7 @@
 //! Turns writes into transactions, on a leader or a standalone server.
 
 use zebu_proto::client::Request;
+use zebu_proto::quorum::CLOSE_UNLESS_MOVED;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Epoch, ErrorCode, Id, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{DecodedWrite, RequestContext};
@@ -63,7 +64,7 @@ impl Deciding {
             body,
             ..
         } = *request;
-        self.record_postponed_move(common, session, now);
+
         let is_live = common.clients.sessions.is_live(session);
         if op == OpCode::CloseSession && is_live {
             self.close_session(common, replica, session, xid, requester, now);
@@ -173,12 +174,18 @@ impl Deciding {
                 } else {
                     self.create_session(common, session, timeout_ms, None, now);
                 }
-                common.clients.sessions.reported(session, learner, now.mono);
+                let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
+                common.clients.sessions.reported(session, learner, timeout_ms, now.mono);
                 return Ok(());
             }
-            // Accept closeSession from any learner, not just the session's recorded owner, because the client may have
-            // moved to this learner since the owner was recorded.
-            OpCode::CloseSession => {}
+            // As in Java, a client may close its session through any server. But a connection that Java would have closed
+            // in an election must not end a session that continues elsewhere.
+            OpCode::CloseSession => {
+                let has_moved = leading.owners.get(&session).is_some_and(|owner| *owner != asked_by);
+                if has_moved && request.body == CLOSE_UNLESS_MOVED {
+                    return Err(ErrorCode::SessionMoved);
+                }
+            }
             _ if !op.is_client_request() || !op.is_write() => return Err(ErrorCode::Unimplemented),
             // This comes before all other refusals. The session's new connection may have sent the same xid, and would take
             // another error for the result of its own request.

@@ -1,17 +1,15 @@
 //! Gives the unanswered requests of a held connection to the next leader, in their order.
 
-use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 
-use zebu_proto::{OpCode, Zxid};
+use zebu_proto::Zxid;
 
 use super::clients::Key;
 use super::hold::{HoldFault, NextLeader};
-use super::moves::{claim_body, claim_xid};
-use super::prepare::Asked;
-use super::requests::{Forwarded, PendingKind, Queued, Requester, SessionRequest};
-use super::{Duty, Node, Now};
-use crate::connection::{Connection, Outputs};
+
+use super::requests::{Forwarded, PendingKind, Requester, SessionRequest};
+use super::{Node, Now};
+use crate::connection::Connection;
 use crate::read::Replica;
 
 impl<C: Connection> Node<C> {
@@ -26,12 +24,12 @@ impl<C: Connection> Node<C> {
         mut proposed: usize,
         leader: NextLeader,
         now: Now,
-        outputs: &mut impl Outputs<C>,
     ) {
-        let mut queue = self.take_queue(key, leader, now, outputs);
-        let Some(conn) = self.common.clients.get(key).map(|client| client.conn.clone()) else {
+        let Some(client) = self.common.clients.get_mut(key) else {
             return;
         };
+        client.was_held = true;
+        let (conn, mut queue) = (client.conn.clone(), core::mem::take(&mut client.queue));
         let is_same_leader = leader.epoch == self.common.hold.epoch;
         let mut is_cut_off = false;
         for queued in &mut queue {
@@ -63,7 +61,7 @@ impl<C: Connection> Node<C> {
                     let request = SessionRequest { body: &body, ..request };
                     self.admit_request(replica, requester, &Arc::default(), &request, None, now)
                 }
-                PendingKind::Claim => self.claim(replica, requester, request, now),
+
                 // The earlier writes are in the history by now, or lost for good.
                 PendingKind::EarlierWrites { .. } if !is_same_leader => {
                     PendingKind::EarlierWrites { due: Some(Zxid::ZERO) }
@@ -78,49 +76,5 @@ impl<C: Connection> Node<C> {
             client.is_cut_off |= is_cut_off;
         }
         clients.note_ready(key, self.common.history.applied);
-    }
-
-    /// Takes a connection's queue. If its move was lost, a claim comes first, and reads wait for it.
-    fn take_queue(
-        &mut self,
-        key: Key,
-        leader: NextLeader,
-        now: Now,
-        outputs: &mut impl Outputs<C>,
-    ) -> VecDeque<Queued> {
-        let common = &mut self.common;
-        let has_lost_move = common
-            .clients
-            .get(key)
-            .is_some_and(|client| common.has_lost_move(client, leader));
-        let Some(client) = common.clients.get_mut(key) else {
-            return VecDeque::new();
-        };
-        let mut queue = core::mem::take(&mut client.queue);
-        let conn = client.conn.clone();
-        let moves = &mut common.clients.moves;
-        if let Some(moved_at) = moves.get(&conn.id()).filter(|_| has_lost_move) {
-            let xid = claim_xid(*moved_at);
-            queue.push_front(Queued::own(xid, OpCode::Multi, PendingKind::Claim, now.mono));
-            outputs.begin_catch_up(&conn);
-        }
-        if leader.epoch != common.hold.epoch {
-            moves.remove(&conn.id());
-        }
-        queue
-    }
-
-    fn claim(&mut self, replica: &Replica, requester: Requester, request: SessionRequest<'_>, now: Now) -> PendingKind {
-        let body = claim_body();
-        let request = &SessionRequest { body: &body, ..request };
-        match &mut self.duty {
-            Duty::Learning(learning) => drop(learning.forward(request, request.body)),
-            Duty::Deciding(deciding) => {
-                let (op, write) = (OpCode::Multi, None);
-                deciding.write(&mut self.common, replica, requester, Asked { request, op, write }, now);
-            }
-            Duty::Looking | Duty::ReadOnly => {}
-        }
-        PendingKind::Claim
     }
 }

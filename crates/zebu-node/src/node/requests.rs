@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::client::keeper::is_announcement;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
+use zebu_proto::quorum::CLOSE_UNLESS_MOVED;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::DecodedWrite;
@@ -146,8 +147,6 @@ pub(super) enum PendingKind {
     Write(RequestedOps),
     /// The request waits until the leader's transaction for it is applied.
     Forwarded(Forwarded),
-    /// The connection records its session's move again ([`super::moves::claim_body`]). It is closed if that fails.
-    Claim,
     /// A read request. It runs once the earlier writes on its connection have been applied.
     Read { ids: Arc<[Id]>, body: Box<[u8]> },
     /// A sync request. The reply is sent once the leader has confirmed that it still leads, and all transactions
@@ -190,7 +189,7 @@ impl PendingKind {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
-            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. } | Self::Unconfirmed => false,
+            Self::Write(_) | Self::Forwarded(_) | Self::Connect { .. } | Self::Unconfirmed => false,
         }
     }
 
@@ -198,16 +197,13 @@ impl PendingKind {
     pub(super) const fn is_request(&self) -> bool {
         !matches!(
             self,
-            Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Unconfirmed | Self::Claim
+            Self::Connect { .. } | Self::EarlierWrites { .. } | Self::Unconfirmed
         )
     }
 
     /// Returns whether the request produces a transaction and must wait for it.
     pub(super) const fn needs_transaction(&self) -> bool {
-        matches!(
-            self,
-            Self::Write(_) | Self::Forwarded(_) | Self::Claim | Self::Connect { .. }
-        )
+        matches!(self, Self::Write(_) | Self::Forwarded(_) | Self::Connect { .. })
     }
 
     /// Returns whether the request waits for a transaction, or for the confirmation of a sync.
@@ -241,7 +237,7 @@ fn creates_announcement(op: OpCode, body: &[u8]) -> bool {
 pub(super) struct Requester {
     pub(super) key: Key,
     pub(super) conn: ConnId,
-    /// Request frame length; `None` for a handshake or a claim.
+    /// Request frame length; `None` for a handshake.
     pub(super) bytes: Option<usize>,
 }
 
@@ -342,11 +338,7 @@ impl<C: Connection> Node<C> {
                 body: request.body.into(),
             };
         };
-        let client = self.common.clients.get(requester.key);
-        // A client that closes its session does not continue it elsewhere, and would not try again.
-        if !matches!(op, OpCode::Sync | OpCode::CloseSession) && client.is_some_and(|client| !client.may_write) {
-            return PendingKind::CutOff;
-        }
+
         match self.common.refusal(replica.tree(), op, request.body) {
             Some(Refusal::Error) => return PendingKind::Refused(ErrorCode::NotReadOnly),
             Some(Refusal::Disconnect) => return PendingKind::CutOff,
@@ -363,12 +355,20 @@ impl<C: Connection> Node<C> {
             return judged;
         }
         let common = &mut self.common;
+        let is_close = op == OpCode::CloseSession;
+        if is_close {
+            common.owe_close(requester.key, request.session, request.xid);
+        }
+        let is_held_close = is_close && common.clients.get(requester.key).is_some_and(|client| client.was_held);
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
-            Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester, request, now),
+            Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester, request),
             Duty::Deciding(deciding) => {
                 let asked = Asked { request, op, write };
                 deciding.write(common, replica, requester, asked, now)
+            }
+            Duty::Learning(learning) if is_held_close => {
+                PendingKind::Forwarded(learning.forward(request, CLOSE_UNLESS_MOVED))
             }
             Duty::Learning(learning) => learning.write(replica, op, request),
         }
@@ -378,16 +378,11 @@ impl<C: Connection> Node<C> {
     ///
     /// Before replying, this server must be sure that it has every write that was acknowledged to any client. A learner
     /// therefore forwards the sync to the leader, and a leader checks that it still has a quorum.
-    fn sync(&mut self, requester: Requester, request: &SessionRequest<'_>, now: Now) -> PendingKind {
+    fn sync(&mut self, requester: Requester, request: &SessionRequest<'_>) -> PendingKind {
         if Request::decode(OpCode::Sync, request.body).is_err() {
             return PendingKind::Refused(ErrorCode::MarshallingError);
         }
-        if let Duty::Deciding(deciding) = &mut self.duty
-            && let Some(moved_at) = deciding.record_postponed_move(&mut self.common, request.session, now)
-            && self.common.clients.get(requester.key).is_some()
-        {
-            self.common.clients.moves.insert(requester.conn, moved_at);
-        }
+
         self.common.clients.sync(Syncer::Client(requester.conn));
         if let Some(learning) = self.duty.learning() {
             learning.forward(request, request.body);
@@ -429,9 +424,7 @@ impl<C: Connection> Node<C> {
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();
         let Some((client, was_bound)) = self.common.clients.remove(conn) else {
-            if let Some(learning) = self.duty.learning() {
-                learning.disconnected(conn);
-            }
+            self.common.clients.handshakes.disconnected(conn);
             return abandoned;
         };
         let mut queued = client.queue.iter();
@@ -441,7 +434,7 @@ impl<C: Connection> Node<C> {
         let is_deciding = matches!(self.duty, Duty::Deciding(_));
         if let Some(learning) = self.duty.learning().filter(|_| was_bound) {
             learning.note_left_behind(&client);
-            learning.note_departed(&self.common.clients.sessions, &client);
+            learning.activity.note_departed(&self.common.clients.sessions, &client);
         }
         let counts = |kind: &PendingKind| match kind {
             // A learner counts pending writes as abandoned right away, because it will be unable to match their

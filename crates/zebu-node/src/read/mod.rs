@@ -2,6 +2,7 @@
 
 use alloc::borrow::Cow;
 use alloc::string::String;
+use alloc::sync::Arc;
 use core::ops::DerefMut;
 use core::sync::atomic::{AtomicI64, Ordering};
 
@@ -33,7 +34,7 @@ pub struct Replica {
     pub(crate) held_reads_until: Millis,
     /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
-    leases: Leases,
+    leases: Arc<Leases>,
     /// Bounds the watches that readers add.
     memory: MemoryShares,
     keeper: Keeper,
@@ -104,13 +105,13 @@ type Refusal = ErrorCode;
 impl Replica {
     /// Creates a replica with this tree.
     #[must_use]
-    pub const fn new(tree: Tree) -> Self {
+    pub fn new(tree: Tree) -> Self {
         Self {
             tree,
             is_serving: true,
             held_reads_until: Millis(0),
             led_from: AtomicI64::new(0),
-            leases: Leases::new(),
+            leases: Arc::new(Leases::new()),
             memory: MemoryShares::UNLIMITED,
             keeper: Keeper::off(),
         }
@@ -118,7 +119,7 @@ impl Replica {
 
     /// Returns what decides whether a session may still be answered.
     #[must_use]
-    pub const fn leases(&self) -> &Leases {
+    pub const fn leases(&self) -> &Arc<Leases> {
         &self.leases
     }
 

@@ -123,16 +123,21 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
     let client = members.client(0);
     let learner = &mut members.learners[0];
     learner.pass(3000);
-    assert_eq!(learner.node.active_sessions(learner.now.mono, u64::MAX).count(), 1);
+    assert_eq!(learner.node.active_sessions(learner.now.mono).len(), 1);
     learner.pass(900);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
     learner.node.disconnected(client.id());
     learner.pass(100);
-    let heard: Vec<_> = learner.node.active_sessions(learner.now.mono, u64::MAX).collect();
+    let heard: Vec<_> = learner
+        .node
+        .active_sessions(learner.now.mono)
+        .iter()
+        .map(|active| (active.session, active.timeout_ms))
+        .collect();
     assert_eq!(heard, [(client.session(), 4000)]);
     learner.pass(1000);
-    assert_eq!(learner.node.active_sessions(learner.now.mono, u64::MAX).count(), 0);
+    assert_eq!(learner.node.active_sessions(learner.now.mono).len(), 0);
 }
 
 /// Applying a transaction must not involve scanning all reconnected clients that are waiting for their earlier writes

@@ -228,37 +228,31 @@ fn a_learner_reports_its_active_clients_to_the_leader() {
     let client = members.client(0);
     let learner = &mut members.learners[0];
     assert_eq!(
-        learner.node.active_sessions(learner.now.mono, u64::MAX).count(),
+        learner.node.active_sessions(learner.now.mono).len(),
         1,
         "the client has just connected"
     );
+
     learner.pass(3000);
-    assert_eq!(
-        learner.node.active_sessions(learner.now.mono, u64::MAX).count(),
-        1,
-        "the client connected after the last report"
-    );
-    learner.pass(3000);
-    assert_eq!(learner.node.active_sessions(learner.now.mono, u64::MAX).count(), 0);
+    assert_eq!(learner.node.active_sessions(learner.now.mono).len(), 0);
     let handle = learner.node.sessions().handle(client.session()).unwrap();
     handle.touch(learner.now.mono);
     // The learner reports no activity until a sixteenth of a tick after its previous report. This saves it from scanning
     // all of its clients on every ping from the leader.
     let now = learner.now.mono;
-    assert_eq!(
-        learner
-            .node
-            .active_sessions(now.plus(TICK_MS / 16 - 1), u64::MAX)
-            .count(),
-        0
-    );
-    let heard: Vec<_> = learner.node.active_sessions(now.plus(TICK_MS / 16), u64::MAX).collect();
+    assert_eq!(learner.node.active_sessions(now.plus(TICK_MS / 16 - 1)).len(), 0);
+    let heard: Vec<_> = learner
+        .node
+        .active_sessions(now.plus(TICK_MS / 16))
+        .iter()
+        .map(|active| (active.session, active.timeout_ms))
+        .collect();
     assert_eq!(heard, [(client.session(), 4000)]);
     members.leader.pass(3000);
     members
         .leader
         .node
-        .active_on_learner(LearnerKey(0), client.session(), members.leader.now);
+        .active_on_learner(LearnerKey(0), client.session(), heard[0].1, members.leader.now);
     assert_eq!(members.tick_after(4000), 0);
     assert_eq!(members.tick_after(TICK_MS), 1);
 }

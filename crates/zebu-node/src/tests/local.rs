@@ -169,11 +169,7 @@ fn a_local_session_becomes_global_with_its_first_ephemeral_node() {
                 At::Leader => 0,
                 At::Learner => 1,
             };
-            assert_eq!(
-                server.node.active_sessions(server.now.mono, u64::MAX).count(),
-                reported,
-                "{at:?}"
-            );
+            assert_eq!(server.node.active_sessions(server.now.mono).len(), reported, "{at:?}");
             // Like any global session, the session can now move to another server and be closed there.
             let other = match at {
                 At::Leader => At::Learner,

@@ -5,6 +5,8 @@
 //! | a learner's id and protocol version | [`BACKUP_SIDS`]; [`Capability`], [`LearnerInfo::record_limit`] |
 //! | a PING with a negative zxid, which no transaction has | [`Signal`], [`TreeReport`] |
 //! | after the last field of FOLLOWERINFO or OBSERVERINFO, LEADERINFO, REVALIDATE | [`Introduction`], [`Testimony`], [`Resumption`] |
+//! | after the last field of a REVALIDATE that nobody has asked for | [`LeaderMessage::Ending`](super::LeaderMessage::Ending) |
+//! | the body of a forwarded closeSession | [`CLOSE_UNLESS_MOVED`] |
 //! | after the last field of a notification | [`ElectionMessage::change`](super::ElectionMessage::change), [`EnsembleIdentity`] |
 //! | a notification with a negative round | [`ASKING_ROUND`], [`Doubt`] |
 
@@ -23,12 +25,17 @@ pub const BACKUP_SIDS: Range<i64> = 1 << 62..(1 << 62) + (1 << 48);
 /// at least 0x10000 (`LearnerHandler.run`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capability {
+    /// The learner holds clients, which a new tree would cost their connections. Earlier builds say so with 0x0400, and
+    /// as leaders answer that bit with a log of any length.
+    HoldsClients = 0x0010,
+    /// The learner's log has every record of a move that the learner has ever received.
+    HasAllMoves = 0x0020,
+    /// The learner follows the current rules for sessions: [`Signal::CurrentRules`].
+    FollowsCurrentRules = 0x0040,
     /// The learner offers to ask before it is drained: [`Signal::Drain`].
     AsksToDrain = 0x0080,
     /// It offers to compare trees: [`Signal::Tree`].
     ComparesTrees = 0x0200,
-    /// It holds clients, which a new tree would cost their connections.
-    HoldsClients = 0x0400,
     /// It offers to take [`Signal::Terms`] and a [`Resumption`].
     TakesTerms = 0x0800,
     /// It offers to take part in handovers: [`Signal::Pause`], [`Signal::Successor`].
@@ -67,12 +74,15 @@ pub enum Signal {
     Room(RoomReport),
     /// From a leader: a step in the comparison of trees.
     Tree(TreeSignal),
-    /// From a leader, before NEWLEADER. A leader that sends none promises nothing.
+    /// From a leader, before NEWLEADER and after each change. A leader that sends none promises nothing.
     Terms(Terms),
     /// From a leader, before NEWLEADER: it carries out ClickHouse Keeper's writes.
     KeeperWrites,
-    /// From a voter, to a leader that has terms: a learner whose [`Doubt`] the voter has answered.
-    Doubter(Sid),
+    /// From a leader, before its terms: it follows the current rules for sessions. Without this signal, terms only show
+    /// that the leader is a zebu server.
+    CurrentRules,
+    /// From an observer master: its next report of active sessions lacks those of an observer that it does not hear.
+    PartialReport,
     /// From a leader, the request to stop forwarding. From a learner, the confirmation.
     Pause,
     /// A step in the decision whether a follower may be drained.
@@ -85,10 +95,12 @@ pub enum Signal {
 
 // The zxids of each kind of signal.
 const ROOM: Range<i64> = zxids(0, 16);
+const CURRENT_RULES: Range<i64> = zxids(1 << 53, 1);
+const PARTIAL_REPORT: Range<i64> = zxids(1 << 54, 1);
 const KEEPER_WRITES: Range<i64> = zxids(1 << 55, 1);
 const TREE: Range<i64> = zxids(1 << 57, 4);
 const TERMS: Range<i64> = zxids(1 << 58, 1 << 32);
-const DOUBTER: Range<i64> = zxids(1 << 59, 1 << 59);
+// Earlier builds use the zxids from 1 << 59 among themselves.
 const PAUSE: Range<i64> = zxids(1 << 60, 1);
 const DRAIN: Range<i64> = zxids((1 << 60) + (0x80 << 32), 7);
 const SUCCESSOR: Range<i64> = zxids(1 << 61, 1 << 61);
@@ -130,8 +142,10 @@ impl Signal {
             DrainSignal::ALL.get(index).copied().map(Self::Drain)
         } else if number(KEEPER_WRITES).is_some() {
             Some(Self::KeeperWrites)
-        } else if let Some(sid) = number(DOUBTER) {
-            Some(Self::Doubter(Sid(sid)))
+        } else if number(CURRENT_RULES).is_some() {
+            Some(Self::CurrentRules)
+        } else if number(PARTIAL_REPORT).is_some() {
+            Some(Self::PartialReport)
         } else if let Some(sid) = number(SUCCESSOR) {
             Some(Self::Successor(Sid(sid)))
         } else {
@@ -161,7 +175,8 @@ impl Signal {
             Self::Tree(signal) => (TREE, signal as i64),
             Self::Terms(terms) => (TERMS, terms.moves_since.map_or(0, |epoch| epoch.0.into())),
             Self::KeeperWrites => (KEEPER_WRITES, 0),
-            Self::Doubter(sid) => (DOUBTER, sid.0),
+            Self::CurrentRules => (CURRENT_RULES, 0),
+            Self::PartialReport => (PARTIAL_REPORT, 0),
             Self::Pause => (PAUSE, 0),
             Self::Drain(signal) => (DRAIN, signal as i64),
             Self::Successor(sid) => (SUCCESSOR, sid.0),
@@ -253,10 +268,10 @@ impl TreeReport {
     }
 }
 
-/// A leader's promises. Any leader that has terms gives grace to the sessions of a learner that stops reporting.
+/// A leader's promise about sessions that move to new connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Terms {
-    /// Every leader from this epoch up to the present one has recorded moves. `None` if the present one does not.
+    /// The history shows every move of this epoch and the later ones. `None` while the present leader records none.
     pub moves_since: Option<Epoch>,
 }
 
@@ -326,6 +341,10 @@ impl Resumption {
     }
 }
 
+/// The body of a forwarded closeSession request from a connection that has outlived its leader. A leader with the current
+/// rules refuses such a request if the session has moved. The body of a client's own request is empty.
+pub const CLOSE_UNLESS_MOVED: &[u8] = &[1];
+
 /// The round in the notifications of a server that withholds its candidacy. The round is earlier than any real one, so
 /// every server replies and none counts the vote. An empty vote would make Java servers with hierarchical quorums throw
 /// an exception.
@@ -345,32 +364,17 @@ const EPOCH_MASK: u32 = (1 << (63 - TIME_BITS)) - 1;
 pub struct Doubt {
     leader: Sid,
     epoch_bits: u32,
-    /// Whether the sender would elect another leader.
+    /// Whether the sender would elect another leader. Only earlier builds send doubts before that.
     pub would_leave: bool,
-    /// The sender's time.
-    pub time: Millis,
-    /// The time in the receiver's last doubt. It proves that this doubt was sent later.
-    pub echo: Millis,
 }
 
 impl Doubt {
-    /// Returns a doubt about the leader of `epoch`, from a sender that would stay and has no echo.
-    pub const fn new(leader: Sid, epoch: Epoch, time: Millis) -> Self {
+    /// Returns a doubt about the leader of `epoch`.
+    pub const fn new(leader: Sid, epoch: Epoch) -> Self {
         Self {
             leader,
             epoch_bits: epoch.0 & EPOCH_MASK,
-            would_leave: false,
-            time,
-            echo: Millis(0),
-        }
-    }
-
-    /// Adds the sender's opinion, and the echo for one receiver.
-    pub const fn with(self, would_leave: bool, echo: Millis) -> Self {
-        Self {
-            would_leave,
-            echo,
-            ..self
+            would_leave: true,
         }
     }
 
@@ -381,13 +385,13 @@ impl Doubt {
 
     /// Returns the notification that carries the doubt.
     pub fn encode(self) -> Notification {
-        let bits = u64::from(self.epoch_bits) << TIME_BITS | self.time.0 & TIME_MAX;
+        let bits = u64::from(self.epoch_bits) << TIME_BITS;
         Notification {
             state: PeerState::Looking,
             vote: Vote {
                 leader: self.leader,
                 zxid: Zxid(bits.cast_signed()),
-                peer_epoch: !(self.echo.0 & TIME_MAX).cast_signed(),
+                peer_epoch: -1,
             },
             round: if self.would_leave {
                 LEAVING_ROUND
@@ -409,8 +413,6 @@ impl Doubt {
             leader: vote.leader,
             epoch_bits: u32::try_from(bits >> TIME_BITS).ok()?,
             would_leave: round == LEAVING_ROUND,
-            time: Millis(bits & TIME_MAX),
-            echo: Millis(u64::try_from(!vote.peer_epoch).ok()?),
         })
     }
 }

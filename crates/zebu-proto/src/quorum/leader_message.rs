@@ -9,6 +9,9 @@ use super::{PROTOCOL_VERSION, PacketType, QuorumPacket, Resumption, Signal, Test
 use crate::jute::{DecodeError, DecodeErrorKind, Write};
 use crate::{Epoch, SessionId, Sid, Zxid};
 
+/// The last byte of [`LeaderMessage::Ending`].
+const ENDING_MARK: u8 = b'E';
+
 /// A message to a learner. Transactions and configurations remain serialized, as bytes of type `B`.
 ///
 /// Each variant's description starts with Java ZooKeeper's name for the packet type.
@@ -104,6 +107,12 @@ pub enum LeaderMessage<B> {
         /// Where the session's new connection begins in the history.
         resumption: Resumption,
     },
+    /// REVALIDATE without a question: the learner has reported a session that the leader is already ending, so the report
+    /// has not renewed the session. It goes only to learners that follow the current rules for sessions.
+    Ending {
+        /// The session.
+        session: SessionId,
+    },
     /// SYNC: the learner's oldest pending sync request is complete.
     Sync,
 }
@@ -173,8 +182,10 @@ impl<B> LeaderMessage<B> {
                 let mut reader = packet.data_reader("data of REVALIDATE")?;
                 let session = SessionId(reader.long("session of REVALIDATE")?);
                 let valid = reader.bool("validity of REVALIDATE")?;
+                let is_notice = !valid && reader.clone().rest() == [ENDING_MARK];
                 match Resumption::decode(&mut reader).filter(|_| valid) {
                     Some(resumption) => Self::Resumed { session, resumption },
+                    None if is_notice => Self::Ending { session },
                     None => Self::Revalidate { session, valid },
                 }
             }
@@ -218,7 +229,7 @@ impl<B> LeaderMessage<B> {
             Self::Inform { .. } => PacketType::Inform,
             Self::InformAndActivate { .. } => PacketType::InformAndActivate,
             Self::Ping { .. } => PacketType::Ping,
-            Self::Revalidate { .. } | Self::Resumed { .. } => PacketType::Revalidate,
+            Self::Revalidate { .. } | Self::Resumed { .. } | Self::Ending { .. } => PacketType::Revalidate,
             Self::Sync => PacketType::Sync,
         }
     }
@@ -241,6 +252,7 @@ impl<B> LeaderMessage<B> {
             | Self::Ping { .. }
             | Self::Revalidate { .. }
             | Self::Resumed { .. }
+            | Self::Ending { .. }
             | Self::Sync => None,
         }
     }
@@ -294,6 +306,14 @@ impl<B: AsRef<[u8]>> LeaderMessage<B> {
             Self::Resumed { session, resumption } => {
                 let pieces: [&[u8]; 3] = [&session.0.to_be_bytes(), &[1], &resumption.encode()];
                 encode_packet(out, kind, Zxid(-1), Some(&pieces));
+            }
+            Self::Ending { session } => {
+                encode_packet(
+                    out,
+                    kind,
+                    Zxid(-1),
+                    Some(&[&session.0.to_be_bytes(), &[0, ENDING_MARK]]),
+                );
             }
             Self::Sync => encode_packet(out, kind, Zxid::ZERO, None),
         }

@@ -98,7 +98,7 @@ pub(crate) struct Requests {
     login: Option<Box<authentication::Login>>,
     /// The request above `jute.maxbuffer` to which the next bytes belong, or whose error must be sent next.
     skipped: Option<Box<oversized::Skipped>>,
-    /// `None` without `linearizableReads`.
+    /// `None` while reads need no confirmation.
     confirming: Option<Box<linearizable::Confirming>>,
 }
 
@@ -192,8 +192,7 @@ impl Requests {
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
         }
-        // A single server has applied every write that it has acknowledged.
-        if shared.config.linearizable_reads && shared.config.is_distributed() && !turn.begin_pass(bytes) {
+        if !turn.begin_pass(bytes) {
             return (0, Flow::Wait);
         }
         // Reject a request that was throttled for too long, even if the server could execute it now.

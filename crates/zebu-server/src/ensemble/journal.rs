@@ -193,7 +193,7 @@ fn log_service(shared: &Shared, epoch: Epoch) {
 fn log_hold(shared: &Shared, report: &HoldReport) {
     let HoldReport {
         kept,
-        kept_for_reads,
+
         repeated_writes,
         lost,
     } = report;
@@ -204,9 +204,6 @@ fn log_hold(shared: &Shared, report: &HoldReport) {
     let reasons: Vec<String> = lost.iter().map(|(why, count)| format!("{count}: {why}")).collect();
     let why_closed = (closed > 0).then(|| reasons.join("; "));
     tracing::info!(target: LOG_TARGET, kept, closed, why_closed, repeated_writes, "client connections after the loss of the leader");
-    if *kept_for_reads > 0 {
-        tracing::info!(target: LOG_TARGET, connections = kept_for_reads, "these kept connections will be closed at their next write: an earlier leader has not recorded which sessions moved, because it ran Java ZooKeeper, an earlier zebu, or with holdClientsMs=0");
-    }
 }
 
 fn log_end_of_role(shared: &Shared, why: &'static str) {

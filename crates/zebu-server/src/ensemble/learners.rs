@@ -125,6 +125,7 @@ impl Broadcasts {
             | LeaderMessage::Ping { .. }
             | LeaderMessage::Revalidate { .. }
             | LeaderMessage::Resumed { .. }
+            | LeaderMessage::Ending { .. }
             | LeaderMessage::Sync => {
                 return learners.into_iter().for_each(|learner| learner.send_own(self, message));
             }

@@ -1,10 +1,11 @@
 //! The state that results from all transactions applied so far. Reads are served from this state.
 
 use std::ops::Deref;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-use zebu_node::Replica;
+use zebu_node::{Leases, Replica};
 use zebu_tree::Tree;
 
 /// This server's copy of the data, protected by a lock. It reflects every transaction applied so far. A generation
@@ -12,11 +13,14 @@ use zebu_tree::Tree;
 pub(crate) struct Applied {
     replica: RwLock<Replica>,
     tree_generation: AtomicU64,
+    /// The replica's leases, for use without its lock.
+    pub(crate) leases: Arc<Leases>,
 }
 
 impl Applied {
-    pub(crate) const fn new(replica: Replica) -> Self {
+    pub(crate) fn new(replica: Replica) -> Self {
         Self {
+            leases: replica.leases().clone(),
             replica: RwLock::new(replica),
             tree_generation: AtomicU64::new(0),
         }

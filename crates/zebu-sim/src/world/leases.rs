@@ -62,11 +62,11 @@ impl World {
             && !self.plan.is_read_only;
         // A paused server cannot close anything, but must not answer when it resumes.
         let is_paused = server.paused_until.max(server.busy_until) + TICK_MS >= self.now;
-        let would_answer = process
-            .machine
-            .replica
-            .leases()
-            .cover_timeout(timeout_ms, self.now_at(line.server.server).mono);
+        let now = self.now_at(line.server.server).mono;
+        let would_answer = line
+            .socket
+            .handle()
+            .is_some_and(|handle| process.machine.replica.leases().cover(&handle, now));
         match is_promised && (would_answer || !is_paused) {
             true => Err(format!(
                 "session {session} has expired, but server {} keeps its client",

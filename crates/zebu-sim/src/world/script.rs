@@ -492,6 +492,17 @@ impl Ensemble {
         self.world.hang_up(client);
     }
 
+    /// Sets the timeout that a client asks for in its next handshake.
+    pub fn set_timeout(&mut self, client: usize, timeout_ms: i32) {
+        self.world.clients[client].timeout_ms = timeout_ms;
+    }
+
+    /// Uses up the reserve of a server's disk for `ms` milliseconds.
+    pub fn exhaust_disk(&mut self, index: usize, ms: u64) {
+        self.fill_disk(index, ms);
+        self.world.servers[index].exhausted_until = self.world.now + ms;
+    }
+
     /// Sends several requests from one client in a single batch. Does nothing if the client is not connected.
     pub fn ask(&mut self, client: usize, ops: &[Op<'_>]) {
         let requests = ops.iter().map(|op| op.request(&mut self.world.random)).collect();

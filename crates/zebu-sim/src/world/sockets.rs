@@ -171,7 +171,9 @@ fn receive(machine: &mut Machine, socket: &Socket, frames: Vec<u8>, now: Now) ->
         return None;
     }
     let ids = socket.ids();
-    let (frames, confirms_reads) = socket.admit(frames);
+    let has_lease =
+        machine.replica.leases().cover_reads(&session, now.mono) || machine.bug == Some(Bug::ReadWithoutLease);
+    let (frames, confirms_reads) = socket.admit(frames, has_lease);
     let mut rest = frames.as_slice();
     while let Some(frame) = RequestFrame::all(rest).next() {
         if !socket.is_idle() || needs_node(frame.op, !machine.is_standalone) {

@@ -118,7 +118,7 @@ fn lose_lock(mut ensemble: Ensemble, server: usize, fault: impl Fn(&mut Ensemble
     let holder = ensemble.client(server, 600);
     ensemble.until_connected(holder)?;
     ensemble.ask(holder, &[Op::Create("/lock", CreateMode::Ephemeral)]);
-    for step in 0..200 {
+    for step in 0..400 {
         if step == 60 {
             assert_eq!(ensemble.attempts(holder), 1, "the lease is renewed in time");
             fault(&mut ensemble);
@@ -172,33 +172,31 @@ fn pings_of_a_leader_without_a_quorum_renew_no_lease() {
         let holder = ensemble.client(server, 700);
         ensemble.until_connected(holder)?;
         cut_off(&mut ensemble, &[leader, server], 5);
-        ensemble.run_for(700)?;
+        ensemble.run_for(1600)?;
         require!(ensemble.serves(server) && !ensemble.is_connected(holder));
         ensemble.recover().map(|_| ())
     };
-    holds(plan(5), scenario, &[Bug::PingsTrusted]);
+    holds(
+        Plan {
+            silence_ms: Some(0),
+            ..plan(5)
+        },
+        scenario,
+        &[Bug::PingsTrusted],
+    );
 }
 
-/// The ping is on its way when the pause begins, so the server reads it before it looks at its timers.
 #[test]
-fn ping_of_a_java_leader_that_is_read_after_a_pause_revives_no_lease() {
+fn under_a_java_leader_a_short_session_is_answered_until_the_sync_limit() {
     with_seeds(|seed| {
         let mut ensemble = led_by_java(seed)?;
-        ensemble.start(1)?;
         let holder = ensemble.client(0, 600);
         ensemble.until_connected(holder)?;
-        ensemble.lengthen_links(150);
-        for _ in 0..10 {
-            ensemble.ask(holder, &[Op::Get("/lock")]);
-            ensemble.run_for(50)?;
-        }
-        require_eq!(ensemble.answers(holder).len(), 10);
-        ensemble.pause(0, 450);
-        ensemble.run_for(440)?;
+        ensemble.pause(2, 1800);
+        ensemble.run_for(1700)?;
         ensemble.ask(holder, &[Op::Get("/lock")]);
         ensemble.run_for(50)?;
-        require_eq!(ensemble.answers(holder).len(), 0);
-        require!(!ensemble.is_connected(holder) || ensemble.attempts(holder) > 1);
+        require_eq!((ensemble.attempts(holder), ensemble.answers(holder).len()), (1, 1));
         ensemble.recover().map(drop)
     });
 }

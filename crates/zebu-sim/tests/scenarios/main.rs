@@ -27,6 +27,7 @@ mod contact;
 mod damage;
 mod disks;
 mod ensembles;
+mod guarantees;
 mod history;
 mod holding;
 mod identity;

@@ -191,69 +191,32 @@ fn short_sessions_are_served_over_long_links() {
 }
 
 #[test]
-fn followers_that_hear_each_other_keep_sessions_that_are_shorter_than_a_pause_of_the_leader() {
+fn sessions_outlive_a_leader_that_is_cut_off_for_longer_than_their_leases() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
-        let servers = [(leader + 1) % 3, (leader + 2) % 3, 3];
-        let clients = servers.map(|index| connected(&mut ensemble, index, 900).unwrap());
-        ensemble.run_for(100)?;
-        ensemble.pause(leader, 1600);
-        ensemble.run_for(1000)?;
-        are_undisturbed(ensemble, &clients)
+        let clients = [0, 1, 2, 3].map(|index| connected(&mut ensemble, index, 1800).unwrap());
+        let sessions = clients.map(|client| ensemble.session(client));
+        ensemble.run_for(500)?;
+        ensemble.stall_links(leader, 4200);
+        ensemble.run_for(9000)?;
+        require_eq!(clients.map(|client| ensemble.session(client)), sessions);
+        ensemble.recover().map(drop)
     };
-    for has_observer_masters in [false, true] {
-        let plan = Plan {
-            has_observer_masters,
-            silence_ms: Some(0),
-            ..with_master()
-        };
-        holds(plan, scenario, &[Bug::DoubtsIgnored]);
+    for (silence_ms, bug) in [
+        (Some(0), Bug::ExpiredWithoutQuorum),
+        (None, Bug::ExpiredBeforeSyncLimit),
+    ] {
+        holds(
+            Plan {
+                sync_ticks: 25,
+                silence_ms,
+                ..with_master()
+            },
+            scenario,
+            &[bug],
+        );
     }
-}
-
-#[test]
-fn the_doubts_of_a_minority_renew_no_lease() {
-    let scenario = |seed, plan| {
-        let mut ensemble = Ensemble::serving(seed, plan)?;
-        let leader = ensemble.leader()?;
-        let client = connected(&mut ensemble, (leader + 1) % 5, 900)?;
-        for follower in [(leader + 1) % 5, (leader + 2) % 5] {
-            ensemble.block(leader, follower);
-            ensemble.block(follower, leader);
-        }
-        ensemble.run_for(900)?;
-        require!(!ensemble.is_connected(client));
-        ensemble.recover().map(drop)
-    };
-    holds(plan(5), scenario, &[Bug::AnyDoubtTrusted]);
-}
-
-/// The leader gets its quorum back without the client's server. The simulator checks that the connection has ended when
-/// the session expires.
-#[test]
-fn a_session_whose_lease_was_renewed_by_doubts_does_not_expire_when_the_leader_is_back() {
-    let scenario = |seed, plan| {
-        let mut ensemble = Ensemble::serving(seed, plan)?;
-        let leader = ensemble.leader()?;
-        let follower = (leader + 1) % 3;
-        let client = connected(&mut ensemble, follower, 900)?;
-        ensemble.run_for(1000)?;
-        ensemble.block(leader, follower);
-        ensemble.block(follower, leader);
-        ensemble.run_for(100)?;
-        ensemble.stall_links(leader, 4000);
-        ensemble.run_for(4000)?;
-        assert_eq!(ensemble.attempts(client), 1);
-        ensemble.run_for(4000)?;
-        ensemble.recover().map(drop)
-    };
-    let plan = Plan {
-        sync_ticks: 25,
-        silence_ms: Some(0),
-        ..plan(3)
-    };
-    holds(plan, scenario, &[Bug::ExpiredWithoutQuorum]);
 }
 
 /// Lets the links of `others` to the leader stall again and again, one after the other.
@@ -264,27 +227,6 @@ fn stall_in_turn(ensemble: &mut Ensemble, others: &[usize], [stall_ms, period_ms
         ensemble.run_for(period_ms)?;
     }
     Ok(())
-}
-
-/// The leader never lacks a quorum. The simulator checks that the connection has ended when the session expires.
-#[test]
-fn voters_that_doubt_in_turn_renew_no_lease_beyond_the_session() {
-    let scenario = |seed, plan| {
-        let mut ensemble = Ensemble::serving(seed, plan)?;
-        let leader = ensemble.leader()?;
-        let [follower, one, other] = [1, 2, 3].map(|step| (leader + step) % 5);
-        connected(&mut ensemble, follower, 1200)?;
-        ensemble.run_for(1500)?;
-        ensemble.block(leader, follower);
-        ensemble.block(follower, leader);
-        stall_in_turn(&mut ensemble, &[one, other], [250, 300])?;
-        ensemble.recover().map(drop)
-    };
-    let plan = Plan {
-        sync_ticks: 25,
-        ..plan(5)
-    };
-    holds(plan, scenario, &[Bug::ExpiredWithoutQuorum]);
 }
 
 #[test]

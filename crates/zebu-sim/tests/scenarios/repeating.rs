@@ -117,23 +117,52 @@ fn late_write_has_no_effect(mut ensemble: Ensemble, within_ms: u64) -> Result<()
     ensemble.recover().map(drop)
 }
 
+/// Moves a client to the leader while its old server hears nothing, and lets it look for its node. Returns the leader and
+/// the follower that has heard of the move.
+fn search_on_the_leader(
+    ensemble: &mut Ensemble,
+    prepare: impl Fn(&mut Ensemble, usize),
+) -> Result<[usize; 2], Violation> {
+    let leader = ensemble.leader()?;
+    let client = client_with_late_write(ensemble, (leader + 1) % 3, 4000)?;
+    ensemble.block(leader, (leader + 1) % 3);
+    ensemble.block(leader, OBSERVER);
+    prepare(ensemble, leader);
+    ensemble.go(client, leader);
+    ensemble.until_connected(client)?;
+    ensemble.ask(client, &[Op::Get("/late")]);
+    ensemble.run_for(30)?;
+    assert_eq!(ensemble.answers(client), [-101]);
+    Ok([leader, (leader + 2) % 3])
+}
+
 #[test]
-fn a_move_that_was_lost_with_its_leader_is_recorded_before_the_next_sync() {
+fn a_connection_is_closed_if_a_restart_may_have_lost_the_record_of_its_move() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        let leader = ensemble.leader()?;
-        let client = client_with_late_write(&mut ensemble, (leader + 1) % 3, 4000)?;
-        (1..3).for_each(|step| ensemble.block(leader, (leader + step) % 3));
-        ensemble.go(client, OBSERVER);
-        ensemble.until_connected(client)?;
-        ensemble.run_for(20)?;
-        ensemble.crash(leader, false);
-        ensemble.run_for(3000)?;
-        sync(&mut ensemble, client)?;
-        assert_eq!(ensemble.attempts(client), 2);
-        late_write_has_no_effect(ensemble, 2000)
+        let [leader, witness] = search_on_the_leader(&mut ensemble, |ensemble, leader| {
+            ensemble.stall_disk((leader + 2) % 3, 300)
+        })?;
+        ensemble.crash(leader, true);
+        ensemble.crash(witness, true);
+        ensemble.start(witness)?;
+        late_write_has_no_effect(ensemble, 5000)
     };
     holds(with_observer(), scenario, &[Bug::LostMoveForgotten]);
+}
+
+#[test]
+fn a_connection_is_closed_if_its_leader_had_no_room_to_record_a_move() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let [leader, _] = search_on_the_leader(&mut ensemble, |ensemble, _| {
+            (0..3).for_each(|index| ensemble.exhaust_disk(index, 400));
+            ensemble.run_for(100).unwrap();
+        })?;
+        ensemble.crash(leader, true);
+        late_write_has_no_effect(ensemble, 5000)
+    };
+    holds(with_observer(), scenario, &[Bug::UnrecordedMoveHidden]);
 }
 
 /// Restarts the voters 0 and 2, so that a Java server leads them.
@@ -146,7 +175,7 @@ fn let_java_lead(ensemble: &mut Ensemble) -> Result<(), Violation> {
 }
 
 #[test]
-fn a_connection_that_outlives_a_java_leader_reads_but_does_not_write() {
+fn no_connection_outlives_a_java_leader() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         ensemble.run_for(200)?;
@@ -159,7 +188,7 @@ fn a_connection_that_outlives_a_java_leader_reads_but_does_not_write() {
         ensemble.crash(2, false);
         ensemble.run_for(2000)?;
         sync(&mut ensemble, reader)?;
-        assert_eq!(ensemble.attempts(reader), 1);
+        require!(ensemble.attempts(reader) > 1);
         late_write_has_no_effect(ensemble, 2000)
     };
     holds(with_observer(), scenario, &[Bug::UnrecordedMovesIgnored]);

@@ -25,6 +25,14 @@ impl Leader {
         voters.map(|learner| learner.history_sent_at).min()
     }
 
+    /// Returns whether a learner has accepted this leader's epoch, and has shown a history that is no longer than this
+    /// server's. Only meaningful at [`LeaderEffect::SaveCurrentEpoch`](super::LeaderEffect::SaveCurrentEpoch).
+    #[must_use]
+    pub fn has_promised(&self, id: LearnerId) -> bool {
+        let stage = self.learners.get(&id).map(|learner| learner.stage);
+        matches!(stage, Some(Stage::Promised { is_promise: true, .. }))
+    }
+
     /// Returns the number of pings to which a learner still owes an answer.
     #[must_use]
     pub fn unanswered_pings(&self, id: LearnerId) -> usize {

@@ -8,12 +8,25 @@ use super::*;
 use crate::SessionId;
 use crate::quorum::{ConfigVersion, ElectionMessage, LeaderMessage, LearnerMessage, PROTOCOL_VERSION};
 
-const RANGES: [Range<i64>; 9] = [ROOM, KEEPER_WRITES, TREE, TERMS, DOUBTER, PAUSE, DRAIN, SUCCESSOR, BEAT];
+const RANGES: [Range<i64>; 10] = [
+    ROOM,
+    CURRENT_RULES,
+    PARTIAL_REPORT,
+    KEEPER_WRITES,
+    TREE,
+    TERMS,
+    PAUSE,
+    DRAIN,
+    SUCCESSOR,
+    BEAT,
+];
 
-const CAPABILITIES: [(Capability, i32); 8] = [
+const CAPABILITIES: [(Capability, i32); 10] = [
     (Capability::AsksToDrain, 0x1_0080),
     (Capability::ComparesTrees, 0x1_0200),
-    (Capability::HoldsClients, 0x1_0400),
+    (Capability::HoldsClients, 0x1_0010),
+    (Capability::HasAllMoves, 0x1_0020),
+    (Capability::FollowsCurrentRules, 0x1_0040),
     (Capability::TakesTerms, 0x1_0800),
     (Capability::JoinsHandovers, 0x1_1000),
     (Capability::ExchangesBeats, 0x1_2000),
@@ -106,8 +119,8 @@ fn signals_keep_their_bytes() {
         (terms(None), "8400000000000000"),
         (terms(Some(Epoch(1))), "8400000000000001"),
         (terms(Some(Epoch(u32::MAX))), "84000000ffffffff"),
-        (Signal::Doubter(Sid(0)), "8800000000000000"),
-        (Signal::Doubter(Sid((1 << 59) - 1)), "8fffffffffffffff"),
+        (Signal::CurrentRules, "8020000000000000"),
+        (Signal::PartialReport, "8040000000000000"),
         (Signal::Pause, "9000000000000000"),
         (Signal::Drain(DrainSignal::Invitation), "9000008000000000"),
         (Signal::Drain(DrainSignal::Granted), "9000008000000001"),
@@ -137,11 +150,21 @@ fn signals_keep_their_bytes() {
 
 #[test]
 fn server_ids_outside_their_range_do_not_fit() {
-    for (name, end) in [(Signal::Doubter as fn(_) -> _, 1 << 59), (Signal::Successor, 1 << 61)] {
-        for sid in [i64::MIN, -1, 0, end - 1, end, i64::MAX] {
-            assert_eq!(name(Sid(sid)).fits(), (0..end).contains(&sid), "{sid}");
-        }
+    let end = 1 << 61;
+    for sid in [i64::MIN, -1, 0, end - 1, end, i64::MAX] {
+        assert_eq!(Signal::Successor(Sid(sid)).fits(), (0..end).contains(&sid), "{sid}");
     }
+}
+
+#[test]
+fn the_notice_of_an_ending_session_keeps_its_bytes() {
+    let message = LeaderMessage::Ending { session: SessionId(9) };
+    let bytes = message.to_vec();
+    expect_bytes(
+        &bytes,
+        &["00000006 ffffffffffffffff 0000000a 0000000000000009 00 45 ffffffff"],
+    );
+    assert_eq!(LeaderMessage::decode(&packet(&bytes)), Ok(message));
 }
 
 #[test]
@@ -189,7 +212,10 @@ fn doubts_and_records_about_the_ensemble_keep_their_bytes() {
     let identity = "7a456e31 fffffffffffffff8 00000002";
     let mut bytes = Vec::new();
     for (would_leave, round) in [(false, "fffffffffffffffe"), (true, "fffffffffffffffd")] {
-        let doubt = Doubt::new(Sid(3), Epoch(0x80_0004), Millis(7)).with(would_leave, Millis(1));
+        let doubt = Doubt {
+            would_leave,
+            ..Doubt::new(Sid(3), Epoch(0x80_0004))
+        };
         let message = ElectionMessage {
             notification: doubt.encode(),
             config: Some(&b"a"[..]),
@@ -197,8 +223,8 @@ fn doubts_and_records_about_the_ensemble_keep_their_bytes() {
             identity: Some(IDENTITY),
         };
         message.encode(&mut bytes);
-        let vote = "00000000 0000000000000003 0000040000000007";
-        let rest = "fffffffffffffffe 00000002 00000001 61 00000001 62";
+        let vote = "00000000 0000000000000003 0000040000000000";
+        let rest = "ffffffffffffffff 00000002 00000001 61 00000001 62";
         expect_bytes(&core::mem::take(&mut bytes), &[vote, round, rest, identity]);
     }
     assert_eq!(ASKING_ROUND, -1);
@@ -226,7 +252,10 @@ fn doubts_and_records_about_the_ensemble_keep_their_bytes() {
 #[test]
 fn doubts_survive_the_wire_and_differ_from_votes() {
     for would_leave in [false, true] {
-        let doubt = Doubt::new(Sid(3), Epoch(u32::MAX), Millis(TIME_MAX)).with(would_leave, Millis(TIME_MAX));
+        let doubt = Doubt {
+            would_leave,
+            ..Doubt::new(Sid(3), Epoch(u32::MAX))
+        };
         let notification = doubt.encode();
         let message = ElectionMessage {
             notification,

@@ -1,4 +1,5 @@
-//! Makes a connection wait at a read until the node has confirmed that this server is up to date (`linearizableReads`).
+//! Makes a connection wait at a read until the node has confirmed that this server is up to date. That is needed with
+//! `linearizableReads`, and whenever the session has no lease for reads.
 //!
 //! The waiting requests stay in the connection's input buffer, and its socket is not read meanwhile.
 
@@ -30,8 +31,15 @@ impl Requests {
 impl Turn<'_> {
     /// Begins a pass of the gate over `bytes`. Returns `false` if the connection still waits for its confirmation.
     pub(super) fn begin_pass(&mut self, bytes: &[u8]) -> bool {
-        if self.confirming().asked_ns.is_some() && self.pause_if_in_flight() {
+        let confirming = self.state.confirming.as_ref();
+        if confirming.is_some_and(|confirming| confirming.asked_ns.is_some()) && self.pause_if_in_flight() {
             return false;
+        }
+        // A single server has applied every write that it has acknowledged.
+        let is_linearizable = self.shared.config.linearizable_reads && self.shared.config.is_distributed();
+        if !is_linearizable && self.shared.replica.leases.cover_reads(self.handle, self.now) {
+            self.state.confirming = None;
+            return true;
         }
         // The wait is part of the requests' latency.
         self.now_ns = self.confirming().asked_ns.take().unwrap_or(self.now_ns);

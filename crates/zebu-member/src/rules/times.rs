@@ -1,25 +1,19 @@
 //! The limit for silence, and the intervals that follow from it.
 
-use zebu_node::plain_lease_ms;
-
 /// Least default limit for silence. Busy machines pause processes for some hundred milliseconds.
 const DEFAULT_SILENCE_MS_MIN: u64 = 1000;
 /// Shortest interval between pings, unless `tickTime` asks for less.
 const BEAT_MS_MIN: u64 = 25;
 
 /// How closely a member keeps in contact with the other servers.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ContactTimes {
     /// The limit for silence; 0 if only `syncLimit` applies.
     pub(super) silence_ms: u64,
     /// The interval between this server's pings.
-    pub(super) beat_ms: u64,
+    pub(crate) beat_ms: u64,
     /// `syncLimit`.
     pub(crate) sync_ms: u64,
-    /// `minSessionTimeout`.
-    pub(super) session_ms_min: u64,
-    /// The lease of the shortest session under a leader without beats.
-    pub(super) lease_ms_min: u64,
 }
 
 impl ContactTimes {
@@ -38,9 +32,7 @@ impl ContactTimes {
         Self {
             silence_ms,
             sync_ms,
-            session_ms_min,
             beat_ms: for_leases.min(for_silence).max(BEAT_MS_MIN).min(tick_ms / 2).max(1),
-            lease_ms_min: plain_lease_ms(session_ms_min),
         }
     }
 

@@ -8,7 +8,7 @@ use zebu_proto::Millis;
 const COUNT_MIN: usize = 3;
 const COUNT_MAX: usize = 8;
 
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Least {
     values: VecDeque<u64>,
     /// Measurements within this time count as one, because what has waited during a stall arrives together.

@@ -34,7 +34,7 @@ impl DiskTime {
         is_needed
     }
 
-    pub(super) fn probed(&mut self, now: Millis) {
+    pub(crate) fn probed(&mut self, now: Millis) {
         let since = self.probing_since.take();
         self.ended(since, now);
     }

@@ -1,0 +1,49 @@
+//! The table of the learners of a leader or an observer master.
+
+use alloc::collections::BTreeMap;
+
+use zebu_proto::quorum::{BACKUP_SIDS, Capability, LearnerInfo};
+use zebu_zab::LearnerId;
+
+use crate::rules::failure_detector::Pulse;
+use crate::rules::handshakes::Handshakes;
+use crate::rules::leases::Reports;
+
+/// The learners that have introduced themselves, for as long as their connections last.
+pub(crate) type Learners = BTreeMap<LearnerId, Learner>;
+
+/// What a learner has offered, and the state of each mechanism on its link.
+#[derive(Debug)]
+pub(crate) struct Learner {
+    pub(crate) info: LearnerInfo,
+    /// Whether the learner has received the leader's terms.
+    pub(crate) has_terms: bool,
+    pub(crate) pulse: Pulse,
+    pub(crate) reports: Reports,
+    /// Whether the learner has said that its next report lacks the sessions of an observer.
+    pub(crate) is_report_partial: bool,
+    pub(crate) handshakes: Handshakes,
+}
+
+impl Learner {
+    pub(crate) fn new(info: LearnerInfo) -> Self {
+        Self {
+            info,
+            has_terms: false,
+            pulse: Pulse::default(),
+            reports: Reports::default(),
+            is_report_partial: false,
+            handshakes: Handshakes::default(),
+        }
+    }
+
+    /// Returns whether the learner follows the current rules for sessions. Any other one is treated like a Java server.
+    pub(crate) fn is_current(&self) -> bool {
+        self.info.has(Capability::FollowsCurrentRules)
+    }
+
+    /// Returns whether the learner may answer clients without a lease. A backup has no clients.
+    pub(crate) fn lacks_leases(&self) -> bool {
+        !self.is_current() && !BACKUP_SIDS.contains(&self.info.sid.0)
+    }
+}

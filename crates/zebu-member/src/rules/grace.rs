@@ -1,0 +1,77 @@
+//! Finds the learners whose sessions get grace, because nobody can know whether their clients are silent.
+
+use alloc::collections::BTreeMap;
+
+use zebu_node::RECONNECT_MS;
+use zebu_proto::{Millis, Sid};
+
+use super::times::ContactTimes;
+
+/// When each learner has reported its sessions. An entry outlasts the learner's link.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Grace(BTreeMap<Sid, Reporter>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+struct Reporter {
+    last: Millis,
+    /// The start and the end of the last gap between two reports.
+    gap: Option<(Millis, Millis)>,
+}
+
+impl Grace {
+    /// Notes a complete report.
+    pub(crate) fn reported(&mut self, learner: Sid, times: ContactTimes, now: Millis) {
+        let reporter = self.0.entry(learner).or_insert(Reporter { last: now, gap: None });
+        if now.since(reporter.last) > times.pause_ms() {
+            reporter.gap = Some((reporter.last, now));
+        }
+        reporter.last = now;
+    }
+
+    /// Returns the learners that are out of contact, each with its last report before that. A learner that has just come
+    /// back still counts: its first reports may be old, or lack what waits in its sockets.
+    pub(crate) fn unheard(&self, times: ContactTimes, now: Millis) -> impl Iterator<Item = (Sid, Millis)> {
+        self.0
+            .iter()
+            .filter_map(move |(sid, Reporter { last, gap })| match gap {
+                _ if now.since(*last) > times.pause_ms() => Some((*sid, *last)),
+                Some((start, end)) if now.since(*end) < RECONNECT_MS => Some((*sid, *start)),
+                _ => None,
+            })
+    }
+
+    /// Returns whether a learner is out of contact, and may still have clients. It gives up its link after `syncLimit`.
+    pub(crate) fn misses_clients(&self, times: ContactTimes, now: Millis) -> bool {
+        self.unheard(times, now)
+            .any(|(_, since)| now.since(since) < 2 * times.sync_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_learner_is_unheard_from_three_missed_reports_until_soon_after_its_return() {
+        let (mut grace, times) = (Grace::default(), ContactTimes::new(2000, 10_000, 4000, None));
+        for (now, reports, since) in [
+            (100, true, None),
+            (850, false, None),
+            (851, false, Some(100)),
+            (3000, true, Some(100)),
+            (3700, true, Some(100)),
+            (4400, true, Some(100)),
+            (4500, false, None),
+        ] {
+            if reports {
+                grace.reported(Sid(2), times, Millis(now));
+            }
+            let unheard = grace.unheard(times, Millis(now)).next();
+            assert_eq!(unheard, since.map(|since| (Sid(2), Millis(since))), "{now}");
+        }
+        assert_eq!(
+            [24_399, 24_400].map(|now| grace.misses_clients(times, Millis(now))),
+            [true, false]
+        );
+    }
+}

@@ -1,0 +1,159 @@
+//! Scenarios for the guarantees about locks and the end of sessions.
+
+use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan, Violation};
+
+use crate::{connected, holds, plan, with_seeds};
+
+const OBSERVER: usize = 3;
+
+fn plans() -> [Plan; 2] {
+    [false, true].map(|has_observer_masters| Plan {
+        observers: 1,
+        has_observer_masters,
+        sync_ticks: 25,
+        ..plan(3)
+    })
+}
+
+fn holder_at(ensemble: &mut Ensemble, index: usize, timeout_ms: i32) -> Result<usize, Violation> {
+    let holder = connected(ensemble, index, timeout_ms)?;
+    ensemble.ask(holder, &[Op::Create("/lock", CreateMode::Ephemeral)]);
+    ensemble.run_for(150)?;
+    assert_eq!(ensemble.answers(holder), [0]);
+    Ok(holder)
+}
+
+/// Checks that the lock is free, and that its last holder does not find it.
+fn is_not_told_of_its_lock(mut ensemble: Ensemble, leader: usize, holder: usize) -> Result<(), Violation> {
+    assert!(!ensemble.has_node(leader, "/lock"));
+    ensemble.answers(holder);
+    ensemble.ask(holder, &[Op::Get("/lock")]);
+    ensemble.run_for(100)?;
+    require!(!ensemble.answers(holder).contains(&0));
+    ensemble.recover().map(drop)
+}
+
+#[test]
+fn a_client_that_wakes_on_a_stalled_server_does_not_find_its_expired_lock() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let holder = holder_at(&mut ensemble, OBSERVER, 3000)?;
+        ensemble.silence(holder, 10_000);
+        ensemble.run_for(2500)?;
+        ensemble.stall_links(OBSERVER, 2000);
+        ensemble.run_for(1000)?;
+        is_not_told_of_its_lock(ensemble, leader, holder)
+    };
+    for plan in plans() {
+        holds(plan, scenario, &[Bug::ReadWithoutLease]);
+    }
+}
+
+/// The client pings while the expiry waits for the disks. An observer sees no proposals.
+#[test]
+fn a_report_that_comes_after_the_expiry_renews_no_lease() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let holder = holder_at(&mut ensemble, OBSERVER, 3000)?;
+        ensemble.silence(holder, 3300);
+        (0..3).for_each(|index| ensemble.stall_disk(index, 4000));
+        ensemble.run_for(3900)?;
+        ensemble.stall_links(OBSERVER, 2000);
+        ensemble.run_for(300)?;
+        is_not_told_of_its_lock(ensemble, leader, holder)
+    };
+    for plan in plans() {
+        holds(plan, scenario, &[Bug::LateReportConfirmed]);
+    }
+}
+
+#[test]
+fn a_client_that_was_silent_for_most_of_its_timeout_is_answered_on_its_connection() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(seed, plans()[1])?;
+        let holder = holder_at(&mut ensemble, OBSERVER, 10_000)?;
+        ensemble.silence(holder, 9600);
+        ensemble.run_for(9500)?;
+        ensemble.ask(holder, &[Op::Get("/lock")]);
+        ensemble.run_for(150)?;
+        require_eq!((ensemble.attempts(holder), ensemble.answers(holder)), (1, vec![0]));
+        ensemble.recover().map(drop)
+    });
+}
+
+#[test]
+fn a_longer_timeout_that_the_next_leader_does_not_know_lengthens_no_lease() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(seed, plans()[0])?;
+        let old = ensemble.leader()?;
+        let holder = holder_at(&mut ensemble, old, 2000)?;
+        ensemble.set_timeout(holder, 30_000);
+        ensemble.go(holder, OBSERVER);
+        ensemble.until_connected(holder)?;
+        ensemble.run_for(300)?;
+        ensemble.isolate(OBSERVER);
+        ensemble.crash(old, false);
+        let leader = ensemble.leader()?;
+        ensemble.run_for(2500)?;
+        is_not_told_of_its_lock(ensemble, leader, holder)
+    });
+}
+
+#[test]
+fn a_paused_leader_stays_while_a_member_runs_java() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        ensemble.crash(OBSERVER, false);
+        ensemble.start_java(OBSERVER)?;
+        let holder = holder_at(&mut ensemble, OBSERVER, 30_000)?;
+        let attempts = ensemble.attempts(holder);
+        ensemble.pause(leader, 3000);
+        ensemble.run_for(5000)?;
+        require_eq!(ensemble.attempts(holder), attempts);
+        ensemble.recover().map(drop)
+    };
+    for plan in plans() {
+        holds(plan, scenario, &[Bug::EarlyFailoverBesideJava]);
+    }
+}
+
+#[test]
+fn a_link_that_is_reset_again_and_again_keeps_no_dead_session_alive() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let follower = (leader + 1) % 3;
+        let holder = holder_at(&mut ensemble, follower, 6000)?;
+        ensemble.silence(holder, 60_000);
+        for _ in 0..5 {
+            ensemble.cut_links(follower);
+            ensemble.run_for(2000)?;
+        }
+        require!(!ensemble.has_node(leader, "/lock"));
+        ensemble.recover().map(drop)
+    };
+    holds(plan(3), scenario, &[Bug::OldActivityRepeated]);
+}
+
+#[test]
+fn a_close_is_carried_out_by_the_next_leader_after_its_client_has_gone() {
+    for step in 0..2 {
+        let scenario = |seed, plan| {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            let old = ensemble.leader()?;
+            let holder = holder_at(&mut ensemble, (old + step) % 3, 60_000)?;
+            ensemble.pause(old, 1800);
+            ensemble.ask(holder, &[Op::Close]);
+            ensemble.hang_up(holder);
+            ensemble.silence(holder, 60_000);
+            ensemble.run_for(4000)?;
+            let leader = ensemble.leader()?;
+            require!(!ensemble.has_node(leader, "/lock"));
+            ensemble.recover().map(drop)
+        };
+        holds(plan(3), scenario, &[Bug::CloseDropped]);
+    }
+}
