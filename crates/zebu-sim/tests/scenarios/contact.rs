@@ -194,9 +194,13 @@ fn under_a_java_leader_a_short_session_is_answered_until_the_sync_limit() {
         ensemble.until_connected(holder)?;
         ensemble.pause(2, 1800);
         ensemble.run_for(1700)?;
+        ensemble.answers(holder);
         ensemble.ask(holder, &[Op::Get("/lock")]);
         ensemble.run_for(50)?;
-        require_eq!((ensemble.attempts(holder), ensemble.answers(holder).len()), (1, 1));
+        require_eq!(
+            (ensemble.attempts(holder), ensemble.answers(holder).contains(&-101)),
+            (1, true)
+        );
         ensemble.recover().map(drop)
     });
 }

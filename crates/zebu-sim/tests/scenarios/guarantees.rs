@@ -30,6 +30,8 @@ fn is_not_told_of_its_lock(mut ensemble: Ensemble, leader: usize, holder: usize)
     ensemble.ask(holder, &[Op::Get("/lock")]);
     ensemble.run_for(100)?;
     require!(!ensemble.answers(holder).contains(&0));
+    // The links must have delivered what has waited in them.
+    ensemble.run_for(2000)?;
     ensemble.recover().map(drop)
 }
 

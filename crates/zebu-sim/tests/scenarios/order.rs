@@ -123,7 +123,7 @@ fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
         }
         let report = ensemble.report();
         assert_eq!((report.epochs, report.settles), (1, 0), "no server is given up");
-        assert_eq!(ensemble.session(client), session, "and no client");
+        require_eq!(ensemble.session(client), session, "and no client");
         ensemble.recover().map(|_| ())
     };
     let plan = Plan {

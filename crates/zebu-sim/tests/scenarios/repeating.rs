@@ -124,25 +124,28 @@ fn search_on_the_leader(
     prepare: impl Fn(&mut Ensemble, usize),
 ) -> Result<[usize; 2], Violation> {
     let leader = ensemble.leader()?;
-    let client = client_with_late_write(ensemble, (leader + 1) % 3, 4000)?;
-    ensemble.block(leader, (leader + 1) % 3);
+
+    // Among equal histories, the old server wins the election.
+    let old = ((leader + 1) % 3).max((leader + 2) % 3);
+    let witness = 3 - leader - old;
+    let client = client_with_late_write(ensemble, old, 4000)?;
+    ensemble.block(leader, old);
     ensemble.block(leader, OBSERVER);
-    prepare(ensemble, leader);
+    prepare(ensemble, witness);
     ensemble.go(client, leader);
     ensemble.until_connected(client)?;
     ensemble.ask(client, &[Op::Get("/late")]);
     ensemble.run_for(30)?;
     assert_eq!(ensemble.answers(client), [-101]);
-    Ok([leader, (leader + 2) % 3])
+    Ok([leader, witness])
 }
 
 #[test]
 fn a_connection_is_closed_if_a_restart_may_have_lost_the_record_of_its_move() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        let [leader, witness] = search_on_the_leader(&mut ensemble, |ensemble, leader| {
-            ensemble.stall_disk((leader + 2) % 3, 300)
-        })?;
+        let [leader, witness] =
+            search_on_the_leader(&mut ensemble, |ensemble, witness| ensemble.stall_disk(witness, 300))?;
         ensemble.crash(leader, true);
         ensemble.crash(witness, true);
         ensemble.start(witness)?;
