@@ -21,36 +21,18 @@
 
 extern crate alloc;
 
-mod asked;
-mod batches;
-mod confirming;
-mod contact;
-mod early_clients;
 mod fault;
-mod files;
-mod handover;
-mod holding;
-mod identity;
-mod leading;
-mod learning;
 mod links;
 mod member;
-mod membership;
 mod messages;
-mod observers;
 mod outside;
-mod room;
-mod routes;
 mod rules;
-mod sessions;
-mod settling;
-mod trees;
-mod without_log;
 
 pub use crate::fault::Fault;
-pub use crate::handover::{DrainAnswer, DrainWish, MoveRefusal};
 pub use crate::member::{Member, MemberConfig};
 pub use crate::messages::{ack_includes, decode_leaders, decode_learners};
 pub use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, OldFiles, Outside, TreeFinding};
-pub use crate::routes::Route;
+pub use crate::rules::drains::{DrainAnswer, DrainWish};
+pub use crate::rules::handover::MoveRefusal;
+pub use crate::rules::routes::Route;
 pub use crate::rules::times::ContactTimes;

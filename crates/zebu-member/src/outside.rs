@@ -13,7 +13,7 @@ use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory, Remains};
 
-use crate::routes::Route;
+use crate::rules::routes::Route;
 
 /// Gives an ensemble member access to its files and to the other servers.
 ///

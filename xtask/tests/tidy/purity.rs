@@ -31,6 +31,21 @@ fn library(package: &Package) -> PathBuf {
 }
 
 #[test]
+fn rules_and_links_of_a_member_name_neither_member_nor_outside() {
+    let source = tree::root().join("crates/zebu-member/src");
+    let mut findings = Vec::new();
+    for folder in ["rules", "links"] {
+        for file in modules::reached_from(&source.join(folder).join("mod.rs"), modules::Tests::Out) {
+            let text = std::fs::read_to_string(&file).unwrap();
+            let mut words = text.split(|letter: char| !letter.is_alphanumeric());
+            let name = words.find(|word| ["Member", "Outside"].contains(word));
+            findings.extend(name.map(|name| format!("{}: names {name}", tree::shown(&file))));
+        }
+    }
+    expect_none(&findings);
+}
+
+#[test]
 fn pure_crates_are_no_std() {
     let mut findings = Vec::new();
     for package in pure_packages() {

@@ -5,9 +5,13 @@ use alloc::collections::BTreeMap;
 use zebu_proto::quorum::{BACKUP_SIDS, Capability, LearnerInfo};
 use zebu_zab::LearnerId;
 
+use super::round_trip::RoundTrip;
+use crate::rules::drains::FollowerDrain;
 use crate::rules::failure_detector::Pulse;
+use crate::rules::handover::Pause;
 use crate::rules::handshakes::Handshakes;
 use crate::rules::leases::Reports;
+use crate::rules::room::LearnerRoom;
 
 /// The learners that have introduced themselves, for as long as their connections last.
 pub(crate) type Learners = BTreeMap<LearnerId, Learner>;
@@ -23,10 +27,18 @@ pub(crate) struct Learner {
     /// Whether the learner has said that its next report lacks the sessions of an observer.
     pub(crate) is_report_partial: bool,
     pub(crate) handshakes: Handshakes,
+    /// `None` until the first ping.
+    pub(crate) round_trip: Option<RoundTrip>,
+    /// Whether the learner serves, and has offered to compare trees.
+    pub(crate) compares_trees: bool,
+    // Each of these is `None` unless the learner has offered it. Earlier releases have only some.
+    pub(crate) room: Option<LearnerRoom>,
+    pub(crate) pause: Option<Pause>,
+    pub(crate) drain: Option<FollowerDrain>,
 }
 
 impl Learner {
-    pub(crate) fn new(info: LearnerInfo) -> Self {
+    pub(crate) fn new(info: LearnerInfo, is_follower: bool) -> Self {
         Self {
             info,
             has_terms: false,
@@ -34,6 +46,11 @@ impl Learner {
             reports: Reports::default(),
             is_report_partial: false,
             handshakes: Handshakes::default(),
+            round_trip: None,
+            compares_trees: false,
+            room: info.has(Capability::ReportsRoom).then(LearnerRoom::default),
+            pause: info.has(Capability::JoinsHandovers).then_some(Pause::NotAsked),
+            drain: (is_follower && info.has(Capability::AsksToDrain)).then(FollowerDrain::default),
         }
     }
 

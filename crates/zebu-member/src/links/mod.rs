@@ -1,4 +1,6 @@
 //! What a member knows about the servers at the other ends of its links. All of it ends with the role.
 
+pub(crate) mod asked;
 pub(crate) mod leader;
 pub(crate) mod learners;
+mod round_trip;

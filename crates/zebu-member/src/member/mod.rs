@@ -1,6 +1,21 @@
 //! Defines `Member`, the state of one ensemble server. Contains the handlers for client, disk and election events, the
 //! main loop step `Member::turn`, and shutdown.
 
+mod batches;
+mod contact;
+mod files;
+mod handover;
+mod holding;
+mod identity;
+mod leading;
+mod learning;
+mod membership;
+mod observers;
+mod room;
+mod sessions;
+mod settling;
+mod trees;
+
 use alloc::collections::VecDeque;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
@@ -14,25 +29,25 @@ use zebu_proto::quorum::{Capability, ElectionMessage, QuorumConfig};
 use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 
-use crate::contact::Contact;
-use crate::early_clients::EarlyClients;
+use self::contact::Contact;
+use self::holding::Holding;
+use self::leading::Leading;
+use self::learning::Learning;
+use self::settling::{Looking, Settling};
 use crate::fault::{Fault, Faults};
-use crate::handover::{Handover, Successor};
-use crate::holding::Holding;
-use crate::leading::Leading;
-use crate::learning::Learning;
 use crate::links::leader::LeaderLink;
 use crate::links::learners::Learners;
 use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, Outside};
-use crate::room::{FullDisk, RoomReports};
-use crate::routes::Master;
+use crate::rules::digests::{Comparison, OwnTree};
+use crate::rules::early_clients::EarlyClients;
 use crate::rules::grace::Grace;
+use crate::rules::handover::{Handover, Successor};
 use crate::rules::hold::Hold;
 use crate::rules::moves::Moves;
-use crate::settling::{Looking, Settling};
-use crate::trees::Trees;
+use crate::rules::room::FullDisk;
+use crate::rules::routes::Master;
 
-pub(crate) type Conn<O> = <<O as Outside>::Host as Host>::Conn;
+type Conn<O> = <<O as Outside>::Host as Host>::Conn;
 
 /// How long a learner waits at shutdown for the leader to answer its clients' requests, in milliseconds.
 const LAST_ANSWERS_MS_MAX: u64 = 1000;
@@ -72,65 +87,65 @@ pub struct MemberConfig {
 
 /// One server of an ensemble. It coordinates client handling (`Node`) with elections and replication (`Peer`).
 pub struct Member<O: Outside> {
-    pub(crate) config: MemberConfig,
-    pub(crate) node: Node<Conn<O>>,
+    config: MemberConfig,
+    node: Node<Conn<O>>,
     /// Time of the next check for expired sessions.
     next_tick: Millis,
-    pub(crate) peer: Peer,
+    peer: Peer,
     /// What the server is currently doing, and the associated state. It may be between roles, electing a leader,
     /// leading, or replicating from a leader.
-    pub(crate) duty: Duty<O>,
+    duty: Duty<O>,
     /// Actions that the replication state machine (`Peer`) has requested and that have not been performed yet.
     effects: VecDeque<Effect>,
     /// An empty list, kept to reuse its memory.
     spare: Vec<Effect>,
     /// The last ensemble configuration received from another server, in both serialized and decoded form.
-    pub(crate) last_read: Option<(Vec<u8>, Arc<QuorumConfig>)>,
+    last_read: Option<(Vec<u8>, Arc<QuorumConfig>)>,
     /// The committed ensemble configuration, in the serialized form that is sent to other servers.
-    pub(crate) config_text: Vec<u8>,
-    pub(crate) was_member: bool,
+    config_text: Vec<u8>,
+    was_member: bool,
     /// Whether some applied transactions are missing from the on-disk log, as happens on an observer with
     /// `syncEnabled=false`.
-    pub(crate) is_disk_behind: bool,
-    pub(crate) role: MemberRole,
-    pub(crate) early_clients: EarlyClients<Conn<O>>,
-    pub(crate) holding: Holding,
-    pub(crate) leader: LeaderLink,
-    pub(crate) learners: Learners,
-    pub(crate) grace: Grace,
-    pub(crate) moves: Moves,
-    pub(crate) handover: Handover,
-    pub(crate) trees: Trees,
+    is_disk_behind: bool,
+    role: MemberRole,
+    early_clients: EarlyClients<Conn<O>>,
+    holding: Holding,
+    leader: LeaderLink,
+    learners: Learners,
+    grace: Grace,
+    moves: Moves,
+    handover: Handover,
+    comparison: Comparison,
+    own_tree: OwnTree,
     /// Whether this server has handed over, and lets another one win the next election.
-    pub(crate) has_handed_over: bool,
+    has_handed_over: bool,
     /// The server that this observer syncs from.
-    pub(crate) master: Master,
+    master: Master,
     /// Id of the most recent connection to a leader.
-    pub(crate) connections: u64,
+    connections: u64,
     /// Set while the server is shutting down. The server takes no part in elections during shutdown.
-    pub(crate) ending: Option<Ending>,
+    ending: Option<Ending>,
     /// Whether any client has connected, disconnected or sent a request since the last call to `Member::turn`.
     had_client_input: bool,
-    pub(crate) room_reports: RoomReports,
-    pub(crate) full_disk: FullDisk,
+    full_disk: FullDisk,
     punctuality: Punctuality,
-    pub(crate) contact: Option<Contact>,
-    pub(crate) faults: Faults,
+    contact: Option<Contact>,
+    faults: Faults,
 }
 
 /// State of a member that is shutting down.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Ending {
+struct Ending {
     /// Deadline for a follower or observer to complete its clients' pending requests. After this time, it stops
     /// processing the leader's messages, even if some clients are still waiting.
     leaves_by: Millis,
     /// Whether this follower or observer has started to ignore the leader's messages. It does so to keep new
     /// transactions from delaying the shutdown.
-    pub(crate) has_left: bool,
+    has_left: bool,
 }
 
 /// What a member is currently doing, with the state for that activity.
-pub(crate) enum Duty<O: Outside> {
+enum Duty<O: Outside> {
     /// The server has stopped leading, following or observing. It finishes writing its log before it looks for a new
     /// leader.
     Settling(Settling),
@@ -166,13 +181,13 @@ impl<O: Outside> Member<O> {
             grace: Grace::default(),
             moves: Moves::default(),
             handover: Handover::default(),
-            trees: Trees::default(),
+            comparison: Comparison::default(),
+            own_tree: OwnTree::default(),
             has_handed_over: false,
             master: Master::default(),
             connections: 0,
             ending: None,
             had_client_input: false,
-            room_reports: RoomReports::default(),
             full_disk: FullDisk::default(),
             punctuality: Punctuality::default(),
             contact: None,
@@ -213,7 +228,7 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, _, effects| peer.step_down(why, effects))
     }
 
-    pub(crate) fn has(&self, fault: Fault) -> bool {
+    fn has(&self, fault: Fault) -> bool {
         self.faults.has(fault)
     }
 
@@ -300,7 +315,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Begins to answer a handshake. Returns `false` if this server serves nobody now.
-    pub(crate) fn try_handshake(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect) -> bool {
+    fn try_handshake(&mut self, out: &mut O, conn: &Conn<O>, request: &PendingConnect) -> bool {
         // Only pings after this time count for the handshake, so it must not be the time at which the turn began.
         let now = out.host().now();
         let is_served = self.holding.hold == Hold::None
@@ -438,7 +453,7 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    pub(crate) fn notify(&self, out: &mut O, outgoing: &Outgoing) {
+    fn notify(&self, out: &mut O, outgoing: &Outgoing) {
         let Outgoing { to, notification } = outgoing;
         let members = self.peer.members();
         let change = members.is_changing().then(|| members.last_seen().to_string());
@@ -495,6 +510,10 @@ impl<O: Outside> Member<O> {
             self.commit(out)?;
         }
         self.watch_trees(out);
+        debug_assert!(
+            self.learners.keys().all(|id| self.peer.has_learner(*id)),
+            "the record of a learner ends with its link"
+        );
         Ok(())
     }
 
@@ -543,7 +562,7 @@ impl<O: Outside> Member<O> {
 
     /// Keeps a connection between servers from timing out while a tree or a long message is being sent over it. A tree
     /// may take longer than `initLimit`, as long as it makes progress.
-    pub(crate) fn note_transfers(&mut self, out: &mut O, now: Millis) {
+    fn note_transfers(&mut self, out: &mut O, now: Millis) {
         let learners = out.take_receiving_learners();
         if self.has(Fault::IgnoresTransfers) {
             return;
@@ -578,7 +597,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Applies committed transactions and sends the replies.
-    pub(crate) fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
+    fn commit(&mut self, out: &mut O) -> Result<(), Stopped> {
         let may_snapshot = self.may_snapshot();
         self.node.commit_all(out.host(), may_snapshot)?;
         if self.node.is_portion_due() && self.wait_for_quorum_ms(out.host().mono()).is_none() {
@@ -589,11 +608,7 @@ impl<O: Outside> Member<O> {
 
     /// Passes an event to the replication state machine (`Peer`), and performs the actions that it requests. Proposes
     /// all pending transactions first, because the event may end this server's leadership.
-    pub(crate) fn ask_peer(
-        &mut self,
-        out: &mut O,
-        act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>),
-    ) -> Result<(), Stopped> {
+    fn ask_peer(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) -> Result<(), Stopped> {
         if !self.has(Fault::ProposesLate) {
             self.propose(out)?;
         }
@@ -601,7 +616,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Like [`Member::ask_peer`], but does not propose pending transactions first.
-    pub(crate) fn notify_peer(
+    fn notify_peer(
         &mut self,
         out: &mut O,
         act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>),
@@ -615,7 +630,7 @@ impl<O: Outside> Member<O> {
 
     /// Passes an event to the replication state machine (`Peer`), and queues the resulting actions for `notify_peer` to
     /// perform in order. Use this from inside an action handler, for example to report that an epoch has been saved.
-    pub(crate) fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
+    fn follow_up(&mut self, out: &mut O, act: impl FnOnce(&mut Peer, Millis, &mut Vec<Effect>)) {
         let now = out.host().mono();
         act(&mut self.peer, now, &mut self.spare);
         if self.effects.is_empty() {
@@ -642,7 +657,7 @@ impl<O: Outside> Member<O> {
     /// Returns whether a newly committed ensemble configuration has yet to be saved to disk. If so, do not delete the
     /// file that holds the proposed configuration. After a crash, the server would need that file to know that its log
     /// contains a reconfiguration.
-    pub(crate) fn is_activation_due(&self) -> bool {
+    fn is_activation_due(&self) -> bool {
         let is_activation = |effect: &Effect| matches!(effect, Effect::ConfigCommitted(_));
         self.effects.iter().any(is_activation)
     }

@@ -4,27 +4,35 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{ActiveSession, Host, Revalidation, Stopped};
+use zebu_node::{ActiveSession, Host, NodeRole, Revalidation, Stopped};
 use zebu_proto::quorum::{Capability, LeaderMessage, LearnerMessage, Signal};
 use zebu_proto::{OpCode, SessionId, Sid, Zxid};
 use zebu_tree::Tree;
 use zebu_zab::LearnerEffect;
 
-use crate::asked::{Asked, AskedBy};
+use super::{Duty, Member};
 use crate::fault::Fault;
-use crate::member::{Duty, Member};
+use crate::links::asked::{Asked, AskedBy};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
+use crate::rules::routes::leader_route;
+
+/// What a member offers and accepts even without [`Member::keep_contact`].
+pub(super) const OFFERS: [Capability; 3] = [
+    Capability::ReportsRoom,
+    Capability::JoinsHandovers,
+    Capability::AsksToDrain,
+];
 
 /// The state of a follower or observer. The type parameter `R` is `Outside::ReceivedTree`.
 #[derive(Debug)]
-pub(crate) struct Learning<R> {
+pub(super) struct Learning<R> {
     /// Id of the connection to the leader.
     connection: u64,
     /// Requests that the leader has not answered yet.
-    pub(crate) asked: Asked,
+    pub(super) asked: Asked,
     /// The sessions that this follower's observers have reported as active, until they are reported to the leader.
-    pub(crate) active_on_observers: BTreeMap<SessionId, ActiveSession>,
+    pub(super) active_on_observers: BTreeMap<SessionId, ActiveSession>,
     /// A tree that has been received from the leader but not yet saved to disk.
     received: Option<R>,
 }
@@ -42,7 +50,7 @@ impl<R> Learning<R> {
 
 impl<O: Outside> Member<O> {
     /// Forwards client requests to the leader.
-    pub(crate) fn forward(&mut self, out: &mut O) {
+    pub(super) fn forward(&mut self, out: &mut O) {
         let Duty::Learning(learning) = &mut self.duty else {
             return;
         };
@@ -71,7 +79,7 @@ impl<O: Outside> Member<O> {
         if !self.is_connection(connection) {
             return Ok(());
         }
-        self.master.last = Some(sid);
+        self.master.connected(sid);
         self.ask_peer(out, zebu_zab::Peer::leader_connected)
     }
 
@@ -166,10 +174,13 @@ impl<O: Outside> Member<O> {
                 self.revalidated(out, session, Revalidation::Resumed(resumption));
                 return Ok(());
             }
-            LeaderMessage::Ping { zxid } if self.take_tree_ping(out, zxid)? => return Ok(()),
-            LeaderMessage::Ping { zxid } if self.take_announcement(out, zxid) => return Ok(()),
-            LeaderMessage::Ping { zxid } if self.take_signal(out, zxid)? => return Ok(()),
-            LeaderMessage::Ping { zxid } if self.take_handover_ping(out, zxid)? => return Ok(()),
+            LeaderMessage::Ping { zxid } => {
+                if let Some(signal) = Signal::decode(zxid)
+                    && self.take_leaders_signal(out, signal)?
+                {
+                    return Ok(());
+                }
+            }
             LeaderMessage::Sync => {
                 self.sync_answered(out);
                 return Ok(());
@@ -235,7 +246,7 @@ impl<O: Outside> Member<O> {
     // Performs an action that the replication state machine (`Peer`) has requested while this server is a follower or
     // observer.
 
-    pub(crate) fn learn(&mut self, out: &mut O, effect: LearnerEffect) -> Result<(), Stopped> {
+    pub(super) fn learn(&mut self, out: &mut O, effect: LearnerEffect) -> Result<(), Stopped> {
         match effect {
             LearnerEffect::Connect(leader) => self.connect_to(out, leader),
             LearnerEffect::Send(message) => self.send_to_leader(out, message),
@@ -303,9 +314,7 @@ impl<O: Outside> Member<O> {
                     false => MemberRole::Follower,
                 };
                 self.serve_epoch(out, role, epoch);
-                // Now that this server is in sync, clear the timer that makes an observer give up on the followers and
-                // connect directly to the leader.
-                self.master.absent_since = None;
+                self.master.synchronized();
                 if role == MemberRole::Follower && self.config.observer_master_port.is_some() {
                     out.open_port(LearnerPort::Observers);
                 }
@@ -319,12 +328,30 @@ impl<O: Outside> Member<O> {
         self.connections += 1;
         self.duty = Duty::Learning(Learning::new(self.connections));
         let delay_ms = self.reconnect_delay_ms(out);
-        let routes = self.routes(out, leader);
+        let (members, timeout_ms, now) = (self.peer.members(), self.config.master_timeout_ms, out.host().mono());
+        let routes = match self.config.observer_master_port.filter(|_| self.peer.is_observer()) {
+            Some(port) => self
+                .master
+                .routes(members, leader, port, timeout_ms, now, |end| out.random_below(end)),
+            None => Vec::from_iter(leader_route(members, leader)),
+        };
         out.note(Event::Connecting {
             leader,
             routes: &routes,
         });
         out.connect(self.connections, routes, delay_ms);
+    }
+
+    /// Returns how long to wait before connecting, in milliseconds. The delay is random, so that a large number of
+    /// observers do not connect at the same moment. The first attempt to connect to a follower is not delayed.
+    ///
+    /// Source: `Observer.waitForReconnectDelay`.
+    fn reconnect_delay_ms(&self, out: &mut O) -> u64 {
+        let has_masters = self.config.observer_master_port.is_some();
+        if !self.peer.is_observer() || has_masters && self.master.is_first_attempt() {
+            return 0;
+        }
+        out.random_below(self.config.observer_reconnect_delay_ms)
     }
 
     fn send_to_leader(&mut self, out: &mut O, mut message: LearnerMessage<Bytes>) {
@@ -335,9 +362,7 @@ impl<O: Outside> Member<O> {
                 *zxid = beat.map_or(*zxid, Signal::encode);
             }
             LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } => {
-                info.offer(Capability::ReportsRoom);
-                info.offer(Capability::JoinsHandovers);
-                info.offer(Capability::AsksToDrain);
+                OFFERS.into_iter().for_each(|offer| info.offer(offer));
                 if self.contact.is_some() {
                     info.offer(Capability::ExchangesBeats);
                     info.offer(Capability::ComparesTrees);
@@ -361,14 +386,23 @@ impl<O: Outside> Member<O> {
         out.send_to_leader(&message);
     }
 
-    /// Handles a ping of the leader if it is about sessions. Returns whether the ping has no other purpose.
-    fn take_signal(&mut self, out: &mut O, zxid: Zxid) -> Result<bool, Stopped> {
-        match Signal::decode(zxid) {
-            Some(Signal::CurrentRules) => self.leader.is_current = true,
-            Some(Signal::Terms(terms)) => self.take_terms(out, terms),
-            Some(Signal::KeeperWrites) => self.leader.has_keeper_writes = true,
-            Some(Signal::Beat(beat)) => return self.take_leaders_beat(out, beat).map(|()| beat.time.is_none()),
-            _ => return Ok(false),
+    /// Handles a signal of the leader. Returns `false` if its ping must also be handled as one of ZooKeeper's.
+    fn take_leaders_signal(&mut self, out: &mut O, signal: Signal) -> Result<bool, Stopped> {
+        let is_serving = self.node.role() == NodeRole::Learning;
+        match signal {
+            Signal::Beat(beat) => return self.take_leaders_beat(out, beat).map(|()| beat.time.is_none()),
+            Signal::CurrentRules => self.leader.is_current = true,
+            Signal::Terms(terms) => self.take_terms(out, terms),
+            Signal::KeeperWrites => self.leader.has_keeper_writes = true,
+            Signal::Room(report) => self.take_announcement(out, report.shortage),
+            Signal::Tree(signal) => self.take_tree_signal(out, signal)?,
+            Signal::Drain(signal) => return Ok(self.leader.drain.take_signal(signal)),
+            Signal::Pause if is_serving => self.pause(out.host().mono()),
+            Signal::Successor(successor) if is_serving => {
+                self.announce_successor(out, successor);
+                self.ask_peer(out, |peer, _, effects| peer.turn_to(successor, effects))?;
+            }
+            Signal::Pause | Signal::Successor(_) | Signal::PartialReport => return Ok(false),
         }
         Ok(true)
     }

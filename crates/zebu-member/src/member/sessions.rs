@@ -3,17 +3,18 @@
 use alloc::vec::Vec;
 
 use bytes::Bytes;
-use zebu_node::{ActiveSession, Host as _, LearnerKey, Revalidation, Stopped};
+use zebu_node::{ActiveSession, ConfirmBy, Host as _, LearnerKey, NodeRole, Revalidation, Stopped};
 use zebu_proto::quorum::{Capability, LeaderMessage, SessionTouch, Signal, Terms};
 use zebu_proto::{Epoch, Millis, SessionId, Sid};
 use zebu_zab::LearnerId;
 
+use super::{Duty, Member};
 use crate::fault::Fault;
-use crate::member::{Duty, Member};
-use crate::outside::{MemberRole, Outside};
+use crate::outside::{Event, MemberRole, Outside};
+use crate::rules::hold::Hold;
 
 /// A learner that connects again still owns the sessions of the clients that it has held.
-pub(crate) const fn key_of(learner: Sid) -> LearnerKey {
+pub(super) const fn key_of(learner: Sid) -> LearnerKey {
     LearnerKey(learner.0.cast_unsigned())
 }
 
@@ -21,7 +22,7 @@ impl<O: Outside> Member<O> {
     // Activity and expiry.
 
     /// Returns the report of the sessions that were active on this server or its observers since the last one.
-    pub(crate) fn report_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
+    pub(super) fn report_sessions(&mut self, out: &mut O) -> Vec<SessionTouch> {
         // The leader ignores a session whose creation it has not been asked for yet.
         self.forward(out);
         let now = out.host().mono();
@@ -54,7 +55,7 @@ impl<O: Outside> Member<O> {
 
     /// Renews the sessions in a learner's report. The learner hears of those that are past saving before it gets the
     /// confirmation of that report.
-    pub(crate) fn take_sessions(&mut self, out: &mut O, id: LearnerId, sessions: &[SessionTouch]) {
+    pub(super) fn take_sessions(&mut self, out: &mut O, id: LearnerId, sessions: &[SessionTouch]) {
         let Some(learner) = self.learners.get(&id) else { return };
         let (key, now) = (key_of(learner.info.sid), out.host().now());
         for &SessionTouch { session, timeout_ms } in sessions {
@@ -68,7 +69,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Lets sessions expire, and returns when to do so next.
-    pub(crate) fn expire_sessions(&mut self, out: &mut O) -> Millis {
+    pub(super) fn expire_sessions(&mut self, out: &mut O) -> Millis {
         let now = out.host().mono();
         if let Some(wait_ms) = self.wait_for_quorum_ms(now) {
             self.node.clients_were_served(wait_ms);
@@ -84,7 +85,7 @@ impl<O: Outside> Member<O> {
 
     /// Returns how long to put off the expiry of sessions, if this leader has not heard from a quorum as usual. No client
     /// can resume its session meanwhile.
-    pub(crate) fn wait_for_quorum_ms(&self, now: Millis) -> Option<u64> {
+    pub(super) fn wait_for_quorum_ms(&self, now: Millis) -> Option<u64> {
         let contact = self
             .contact
             .as_ref()
@@ -95,7 +96,7 @@ impl<O: Outside> Member<O> {
     // Handshakes.
 
     /// Asks for a round of pings after the record of a move, if this server leads.
-    pub(crate) fn ask_quorum(&mut self, now: Millis) {
+    pub(super) fn ask_quorum(&mut self, now: Millis) {
         if self.role == MemberRole::Leader && self.contact.is_some() {
             self.peer.ping_by(now.plus(1));
         }
@@ -112,7 +113,7 @@ impl<O: Outside> Member<O> {
         })
     }
 
-    pub(crate) fn answer_own_handshakes(&mut self, out: &mut O) {
+    pub(super) fn answer_own_handshakes(&mut self, out: &mut O) {
         if self.node.has_handshakes() {
             let (at, now) = (self.handshakes_confirmed_at(), out.host().now());
             out.host()
@@ -121,7 +122,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Sends a learner the reply to its REVALIDATE, as soon as that is safe.
-    pub(crate) fn answer_revalidation(&mut self, out: &mut O, id: LearnerId, session: SessionId, reply: Revalidation) {
+    pub(super) fn answer_revalidation(&mut self, out: &mut O, id: LearnerId, session: SessionId, reply: Revalidation) {
         let now = out.host().mono();
         if let Some(learner) = self.learners.get_mut(&id) {
             learner.handshakes.add(learner.info, session, reply, now, self.faults);
@@ -131,7 +132,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Sends the answers that are due.
-    pub(crate) fn send_revalidations(&mut self, out: &mut O) {
+    pub(super) fn send_revalidations(&mut self, out: &mut O) {
         let (committed, confirmed_at) = (self.node.committed_until(), self.handshakes_confirmed_at());
         for (id, learner) in &mut self.learners {
             while let Some((session, reply)) = learner.handshakes.take_due(committed, confirmed_at) {
@@ -146,14 +147,14 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    pub(crate) fn has_handshakes(&self) -> bool {
+    pub(super) fn has_handshakes(&self) -> bool {
         self.node.has_handshakes() || self.learners.values().any(|learner| !learner.handshakes.is_empty())
     }
 
     // Terms.
 
     /// Sets the terms of this leader. Call this before `epoch` becomes its `currentEpoch`.
-    pub(crate) fn set_own_terms(&mut self, out: &mut O, epoch: Epoch) {
+    pub(super) fn set_own_terms(&mut self, out: &mut O, epoch: Epoch) {
         self.leader.has_keeper_writes = out.host().read(|replica, _| replica.has_keeper());
         let Some(leader) = self.peer.as_leader().filter(|_| self.contact.is_some()) else {
             return;
@@ -174,7 +175,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Suspends this leader's terms while it has no room for the records of moves. Call this before its next pings.
-    pub(crate) fn watch_terms(&mut self, out: &mut O) -> Result<(), Stopped> {
+    pub(super) fn watch_terms(&mut self, out: &mut O) -> Result<(), Stopped> {
         if self.role != MemberRole::Leader || !self.leader.is_current {
             return Ok(());
         }
@@ -194,7 +195,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Notes the leader's terms, and passes a change on.
-    pub(crate) fn take_terms(&mut self, out: &mut O, terms: Terms) {
+    pub(super) fn take_terms(&mut self, out: &mut O, terms: Terms) {
         self.leader.terms = Some(terms);
         if let Some(epoch) = self.peer.established() {
             self.moves.serve(epoch, self.leader.promise());
@@ -203,7 +204,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Sends a learner what the leader supports. This precedes `NEWLEADER`.
-    pub(crate) fn send_terms(&mut self, out: &mut O, id: LearnerId) {
+    pub(super) fn send_terms(&mut self, out: &mut O, id: LearnerId) {
         if let Some(terms) = self.leader.terms
             && let Some(learner) = self.learners.get_mut(&id).filter(|learner| learner.is_current())
         {
@@ -218,7 +219,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    pub(crate) fn send_to_current_learners(&self, out: &mut O, message: &LeaderMessage<Bytes>) {
+    pub(super) fn send_to_current_learners(&self, out: &mut O, message: &LeaderMessage<Bytes>) {
         for (id, _) in self.learners.iter().filter(|(_, learner)| learner.has_terms) {
             out.send_to_learner(*id, message);
         }
@@ -226,13 +227,37 @@ impl<O: Outside> Member<O> {
 
     /// Returns whether a learner may forward Keeper's writes. Another one would make a result of each element of their
     /// transactions.
-    pub(crate) fn takes_keeper_writes_of(&self, id: LearnerId) -> bool {
+    pub(super) fn takes_keeper_writes_of(&self, id: LearnerId) -> bool {
         self.leader.has_keeper_writes && self.has_offered(id, Capability::ForwardsKeeperWrites)
     }
 
-    pub(crate) fn has_offered(&self, id: LearnerId, capability: Capability) -> bool {
+    pub(super) fn has_offered(&self, id: LearnerId, capability: Capability) -> bool {
         self.learners
             .get(&id)
             .is_some_and(|learner| learner.info.has(capability))
+    }
+
+    // Reads that need a confirmation.
+
+    /// Begins a confirmation if one is due, and returns whether it did. The caller then proposes and forwards.
+    pub(super) fn confirm_reads(&mut self, out: &mut O) -> bool {
+        #[cfg(feature = "faults")]
+        if self.has(Fault::SharesEarlierConfirmation) {
+            self.node.share_earlier_confirmation();
+        }
+        // During a handover, reads wait for the next leader like all other requests.
+        if !self.node.is_confirmation_due() || self.holding.hold != Hold::None {
+            return false;
+        }
+        // Only terms prove that the leader is a zebu server. An observer master passes them on, but announces its own room
+        // under any leader.
+        let asks_quorum = self.node.role() == NodeRole::Leading || self.leader.terms.is_some();
+        let by = match asks_quorum || self.has(Fault::TrustsAnySync) {
+            true => ConfirmBy::Sync,
+            false => ConfirmBy::Transaction,
+        };
+        self.node.confirm_reads(by);
+        out.note(Event::ConfirmingReads(by));
+        true
     }
 }

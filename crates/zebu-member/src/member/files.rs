@@ -1,11 +1,22 @@
 //! Changes to a server's files other than appending to the log: truncating the log, saving a tree received from the
 //! leader, and taking snapshots.
+//!
+//! Observers may keep new transactions only in memory, with no log or snapshots (`syncEnabled=false`).
+//!
+//! Their data on disk changes only when a leader sends a full tree. After a restart, the observer loads that data and
+//! fetches the missing transactions from the leader.
+//!
+//! The `currentEpoch` file is not advanced past the data on disk. If it were, an observer that later became a voter
+//! would appear more up to date in elections than it really is.
+//!
+//! Source: `ObserverZooKeeperServer.syncRequestProcessorEnabled`.
 
 use zebu_node::{Host, Stopped};
 use zebu_proto::Zxid;
 use zebu_zab::RecentHistory;
 
-use crate::member::Member;
+use super::Member;
+use crate::fault::Fault;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
@@ -26,7 +37,7 @@ impl<O: Outside> Member<O> {
     /// Reloads the server's data from disk, and resumes logging after the last transaction found there. If
     /// `truncate_after` is given, first removes all transactions after that zxid from the log. Returns the most recent
     /// transactions.
-    pub(crate) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
+    pub(super) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
         // Held clients continue if the tree that is read is the one that they know.
         if truncate_after.is_some() {
             self.apply_log(out, truncate_after)?;
@@ -61,7 +72,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Replaces all data on disk with a tree that the leader has sent. `last` is the last transaction in the tree.
-    pub(crate) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
+    pub(super) fn replace_files(&mut self, out: &mut O, received: O::ReceivedTree, last: Zxid) -> Result<(), Stopped> {
         if !self.peer.is_trusted() {
             // This server may have lost data, so it must not vote until it has caught up. Write a marker to disk before
             // installing the snapshot. Without the marker, a restart would make the server think its data is complete.
@@ -69,7 +80,9 @@ impl<O: Outside> Member<O> {
         }
         out.release_files();
         out.install_tree(received, self.old_files())?;
-        self.trees.was_repaired |= self.peer.wants_tree();
+        if self.peer.wants_tree() {
+            self.own_tree.repaired();
+        }
         self.continue_log(out, last);
         Ok(())
     }
@@ -80,5 +93,25 @@ impl<O: Outside> Member<O> {
         out.resume_files(last);
         self.node.log_ends_with(last);
         self.is_disk_behind = false;
+    }
+
+    /// Returns whether this server is a voter, or will become one through a pending reconfiguration. If so, other
+    /// servers may rely on it to have stored its transactions durably.
+    fn is_to_vote(&self) -> bool {
+        !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid)
+    }
+
+    /// Returns whether to log transactions.
+    pub(super) fn writes_log(&self) -> bool {
+        // An observer that becomes a voter must start logging, but not while it has unlogged transactions, because that
+        // would leave a gap in the log. It first discards them by reloading its data from disk.
+        let begins_to_vote = self.is_to_vote() && (!self.is_disk_behind || self.has(Fault::LogsAfterGap));
+        self.config.observer_writes_log || begins_to_vote
+    }
+
+    /// Returns whether this server has transactions only in memory even though it is, or is about to become, a voter.
+    /// If so, it must not vote, because other servers assume that a voter's transactions are durable.
+    pub(super) fn vouches_for_memory(&self) -> bool {
+        self.is_disk_behind && self.is_to_vote() && !self.has(Fault::VouchesForMemory)
     }
 }

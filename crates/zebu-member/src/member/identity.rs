@@ -5,12 +5,12 @@ use zebu_proto::Sid;
 use zebu_proto::quorum::ElectionMessage;
 use zebu_zab::IdentityEffect;
 
-use crate::member::Member;
+use super::Member;
 use crate::outside::{Event, MemberRole, OldFiles, Outside};
 
 impl<O: Outside> Member<O> {
     /// Returns whether the vote and the lists in a notification may be used.
-    pub(crate) fn admits<T>(&mut self, out: &mut O, from: Sid, message: &ElectionMessage<T>) -> Result<bool, Stopped> {
+    pub(super) fn admits<T>(&mut self, out: &mut O, from: Sid, message: &ElectionMessage<T>) -> Result<bool, Stopped> {
         let mut is_admitted = true;
         self.ask_peer(out, |peer, now, effects| {
             is_admitted = peer.admits(from, &message.notification, message.identity, now, effects);
@@ -18,7 +18,7 @@ impl<O: Outside> Member<O> {
         Ok(is_admitted)
     }
 
-    pub(crate) fn keep_identity(&mut self, out: &mut O, effect: IdentityEffect) -> Result<(), Stopped> {
+    pub(super) fn keep_identity(&mut self, out: &mut O, effect: IdentityEffect) -> Result<(), Stopped> {
         match effect {
             IdentityEffect::Save(record) => return out.save_identity(record),
             IdentityEffect::SaveSoon(record) => out.save_identity_soon(record),
@@ -36,7 +36,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns what becomes of the files that the leader's history replaces.
-    pub(crate) fn old_files(&self) -> OldFiles {
+    pub(super) fn old_files(&self) -> OldFiles {
         match self.peer.must_keep_files() {
             _ if self.peer.wants_tree() => OldFiles::KeepAsDamaged,
             true => OldFiles::Keep,

@@ -11,14 +11,14 @@ use zebu_proto::OpCode;
 use zebu_proto::quorum::{CLOSE_UNLESS_MOVED, LearnerMessage, SessionTouch};
 use zebu_zab::LearnerId;
 
-use crate::asked::AskedBy;
+use super::{Duty, Member};
 use crate::fault::Fault;
-use crate::member::{Duty, Member};
+use crate::links::asked::AskedBy;
 use crate::outside::Outside;
 
 impl<O: Outside> Member<O> {
     /// Handles a message from an observer attached to this follower.
-    pub(crate) fn receive_from_observer(
+    pub(super) fn receive_from_observer(
         &mut self,
         out: &mut O,
         id: LearnerId,

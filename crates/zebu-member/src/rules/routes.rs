@@ -6,13 +6,9 @@
 
 use alloc::vec::Vec;
 
-use zebu_node::Host as _;
-use zebu_proto::quorum::{HostPort, Member as ConfiguredMember, QuorumConfig};
+use zebu_proto::quorum::{HostPort, QuorumConfig};
 use zebu_proto::{Millis, Sid};
 use zebu_zab::Members;
-
-use crate::member::Member;
-use crate::outside::Outside;
 
 /// A server to sync from.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,39 +23,41 @@ pub struct Route {
 #[derive(Debug, Default)]
 pub(crate) struct Master {
     /// The server to which the observer is connected, or was last connected.
-    pub(crate) last: Option<Sid>,
+    last: Option<Sid>,
     /// Time at which the observer started looking for a leader or follower to replicate from.
-    pub(crate) absent_since: Option<Millis>,
+    absent_since: Option<Millis>,
 }
 
-impl<O: Outside> Member<O> {
-    /// Returns how long to wait before connecting, in milliseconds. The delay is random, so that a large number of
-    /// observers do not connect at the same moment. The first attempt to connect to a follower is not delayed.
-    ///
-    /// Source: `Observer.waitForReconnectDelay`.
-    pub(crate) fn reconnect_delay_ms(&self, out: &mut O) -> u64 {
-        let has_masters = self.config.observer_master_port.is_some();
-        if !self.peer.is_observer() || has_masters && self.master.absent_since.is_none() {
-            return 0;
-        }
-        out.random_below(self.config.observer_reconnect_delay_ms)
+impl Master {
+    pub(crate) const fn connected(&mut self, sid: Sid) {
+        self.last = Some(sid);
+    }
+
+    /// Stops the timer that makes an observer give up on the followers.
+    pub(crate) const fn synchronized(&mut self) {
+        self.absent_since = None;
+    }
+
+    pub(crate) const fn is_first_attempt(&self) -> bool {
+        self.absent_since.is_none()
     }
 
     /// Returns the servers from which this server can receive `leader`'s transactions, in the order in which to try
     /// them.
-    pub(crate) fn routes(&mut self, out: &mut O, leader: Sid) -> Vec<Route> {
-        let members = self.peer.members();
-        let Some(port) = self.config.observer_master_port.filter(|_| self.peer.is_observer()) else {
-            return leader_route(members, leader).into_iter().collect();
-        };
-        let now = out.host().mono();
-        let since = *self.master.absent_since.get_or_insert(now);
-        let mut routes = masters(members.committed(), leader, port, self.master.last, |end| {
-            out.random_below(end)
-        });
+    pub(crate) fn routes(
+        &mut self,
+        members: &Members,
+        leader: Sid,
+        port: u16,
+        timeout_ms: u64,
+        now: Millis,
+        random_below: impl FnMut(u64) -> u64,
+    ) -> Vec<Route> {
+        let since = *self.absent_since.get_or_insert(now);
+        let mut routes = masters(members.committed(), leader, port, self.last, random_below);
         // Fall back to the leader if there are no followers to try, or if this observer has been trying them for too
         // long. Falling back sooner would add load to the leader whenever the followers are briefly unavailable.
-        if routes.is_empty() || now.since(since) >= self.config.master_timeout_ms {
+        if routes.is_empty() || now.since(since) >= timeout_ms {
             routes.extend(leader_route(members, leader));
         }
         routes
@@ -68,7 +66,7 @@ impl<O: Outside> Member<O> {
 
 /// Returns the route to the leader. The leader's addresses are collected from all known ensemble configurations,
 /// whether committed or not.
-fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
+pub(crate) fn leader_route(members: &Members, leader: Sid) -> Option<Route> {
     let mut addresses: Vec<HostPort> = Vec::new();
     for config in members.known() {
         let known = config.members.get(&leader);
@@ -92,7 +90,7 @@ fn masters(
     mut random_below: impl FnMut(u64) -> u64,
 ) -> Vec<Route> {
     let voters = config.participants().filter(|(sid, _)| *sid != leader);
-    let mut left: Vec<(Sid, &ConfiguredMember)> = voters.collect();
+    let mut left: Vec<_> = voters.collect();
     let mut routes = Vec::new();
     while !left.is_empty() {
         let at = usize::try_from(random_below(left.len() as u64)).unwrap_or(0);

@@ -9,14 +9,14 @@ use zebu_proto::{Sid, Zxid};
 use zebu_tree::CONFIG;
 use zebu_zab::Leader;
 
+use super::{Duty, Member};
 use crate::fault::Fault;
-use crate::member::{Duty, Member};
 use crate::outside::{Event, Outside};
 
 impl<O: Outside> Member<O> {
     /// Saves `config` to disk as the latest proposed ensemble configuration. If `config` is already committed, deletes
     /// the saved proposal instead. Call this before logging any later transaction.
-    pub(crate) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
+    pub(super) fn config_seen(&mut self, out: &mut O, config: &QuorumConfig) -> Result<(), Stopped> {
         let is_committed = config.version <= self.peer.members().committed().version;
         if !is_committed {
             self.while_silent(out, |out| out.keep_proposed_config(Some(config)))?;
@@ -32,7 +32,7 @@ impl<O: Outside> Member<O> {
     ///
     /// The result is the newest configuration as of `last`, this server's last zxid. The caller must pass the result to
     /// [`zebu_zab::Peer::config_logged`].
-    pub(crate) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
+    pub(super) fn logged_config(&self, out: &mut O, last: Zxid) -> Option<Arc<QuorumConfig>> {
         if !self.peer.members().has_unlogged(last) || self.has(Fault::ForgetsLoggedConfig) {
             return None;
         }
@@ -45,7 +45,7 @@ impl<O: Outside> Member<O> {
     /// Handles a configuration that has taken effect.
     ///
     /// Source: `QuorumPeer.processReconfig`, `setQuorumVerifier`.
-    pub(crate) fn config_activated(&mut self, out: &mut O, config: &Arc<QuorumConfig>) -> Result<(), Stopped> {
+    pub(super) fn config_activated(&mut self, out: &mut O, config: &Arc<QuorumConfig>) -> Result<(), Stopped> {
         // Reply to the `reconfig` request first, because the new configuration may make this server drop its clients.
         self.commit(out)?;
         out.note(Event::ConfigActivated(config));
@@ -63,7 +63,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns the configuration that another server has sent, if it is newer than this server's own.
-    pub(crate) fn newer_config(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
+    pub(super) fn newer_config(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|text| *text != self.config_text.as_slice());
         let config = self.config_from(out, from, text)?;
         let own = out.host().read(|replica, _| replica.tree().config_version());
@@ -72,7 +72,7 @@ impl<O: Outside> Member<O> {
 
     /// Decodes an ensemble configuration received on the election port. Returns `None` if the sender is listed neither
     /// in that configuration nor in this server's committed one.
-    pub(crate) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
+    pub(super) fn config_from(&mut self, out: &mut O, from: Sid, text: Option<&[u8]>) -> Option<Arc<QuorumConfig>> {
         let text = text.filter(|_| self.peer.members().is_dynamic())?;
         match self.read_config(text) {
             Ok(config) => {
@@ -90,7 +90,7 @@ impl<O: Outside> Member<O> {
 
     /// Decodes a configuration from another server. Servers send the same configuration repeatedly, so the last result
     /// is cached.
-    pub(crate) fn read_config(&mut self, text: &[u8]) -> Result<Arc<QuorumConfig>, ConfigTextError> {
+    pub(super) fn read_config(&mut self, text: &[u8]) -> Result<Arc<QuorumConfig>, ConfigTextError> {
         if let Some((last, config)) = &self.last_read
             && last == text
         {
@@ -102,7 +102,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Passes the membership to the `Node` if it has changed. The `Node` needs it to validate reconfiguration requests.
-    pub(crate) fn inform_node(&mut self) {
+    pub(super) fn inform_node(&mut self) {
         let (Duty::Leading(leading), Some(leader)) = (&mut self.duty, self.peer.as_leader()) else {
             return;
         };
@@ -115,7 +115,7 @@ impl<O: Outside> Member<O> {
 
     /// Returns the information that a leader needs to validate a reconfiguration request: the latest configuration,
     /// whether a change is in progress, and which servers are in sync.
-    pub(crate) fn membership(&self) -> Membership {
+    pub(super) fn membership(&self) -> Membership {
         let leader = self.peer.as_leader();
         let members = leader.map_or_else(|| self.peer.members(), Leader::members);
         Membership {

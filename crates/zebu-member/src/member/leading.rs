@@ -6,19 +6,20 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_node::{Arena, Host, NodeRole, Revalidation, SessionRequest, Stopped, has_keeper_write};
 use zebu_proto::quorum::{Capability, LeaderMessage, LearnerInfo, LearnerMessage, PROTOCOL_VERSION, Signal};
-use zebu_proto::{Millis, OpCode};
+use zebu_proto::{Millis, OpCode, Sid};
 use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
 
-use crate::batches::RoundTrips;
+use super::learning::OFFERS;
+use super::sessions::key_of;
+use super::{Duty, Member};
 use crate::fault::Fault;
 use crate::links::learners::Learner;
-use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
-use crate::sessions::key_of;
+use crate::rules::handover::Pause;
 
 /// Leader state.
 #[derive(Debug, Default)]
-pub(crate) struct Leading {
+pub(super) struct Leading {
     /// Pending `sync` requests, oldest first. Each is waiting for a quorum to confirm that this server is still the
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
@@ -27,12 +28,14 @@ pub(crate) struct Leading {
     arena: Arena,
     /// The value of the change counter `Leader::membership_number` when the membership was last passed to the `Node`.
     /// Used to detect that the `Node`'s copy may be out of date.
-    pub(crate) known_membership: Option<u64>,
-    pub(crate) round_trips: RoundTrips,
+    pub(super) known_membership: Option<u64>,
+    /// No batch waits without this. A Java follower may begin a sync before it has read all proposals that were sent
+    /// together, and the clients of the first part would then be kept waiting for those of the second.
+    pub(super) has_zebu_quorum: bool,
 }
 
 impl Leading {
-    pub(crate) fn pending_syncs(&self) -> usize {
+    pub(super) fn pending_syncs(&self) -> usize {
         self.syncs.len()
     }
 }
@@ -48,7 +51,7 @@ enum SyncFor {
 
 impl<O: Outside> Member<O> {
     /// Sends the learners all transactions that this leader has created but not proposed yet.
-    pub(crate) fn propose(&mut self, out: &mut O) -> Result<(), Stopped> {
+    pub(super) fn propose(&mut self, out: &mut O) -> Result<(), Stopped> {
         let (Duty::Leading(leading), NodeRole::Leading) = (&mut self.duty, self.node.role()) else {
             return Ok(());
         };
@@ -132,52 +135,59 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn learner_lost(&mut self, out: &mut O, id: LearnerId) -> Result<(), Stopped> {
-        self.forget_learner(id);
+        self.learners.remove(&id);
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
-    fn forget_learner(&mut self, id: LearnerId) {
-        self.learners.remove(&id);
-        self.handover.forget(id);
-        self.room_reports.forget(id);
+    /// Returns the newest link of a server.
+    pub(super) fn learner_of(&self, sid: Sid) -> Option<&Learner> {
+        self.learners.values().rfind(|learner| learner.info.sid == sid)
     }
 
     /// Notes the offers in a learner's first message.
-    fn meet_learner(&mut self, id: LearnerId, info: LearnerInfo, now: Millis) {
-        // A simulated Java server knows no offers.
-        let info = if self.contact.is_some() {
-            info
-        } else {
-            LearnerInfo {
-                protocol_version: PROTOCOL_VERSION,
-                ..info
-            }
-        };
-        self.learners.entry(id).or_insert_with(|| Learner::new(info));
+    fn meet_learner(&mut self, id: LearnerId, mut info: LearnerInfo, is_follower: bool, now: Millis) {
+        if self.contact.is_none() {
+            info.protocol_version &= OFFERS
+                .into_iter()
+                .fold(PROTOCOL_VERSION, |bits, offer| bits | offer as i32);
+        }
+        self.learners
+            .entry(id)
+            .or_insert_with(|| Learner::new(info, is_follower));
         if info.has(Capability::HoldsClients) {
             self.peer.prefer_truncation(id);
         }
         self.adapt_limit(now);
     }
 
-    /// Handles what a learner's message says about contact. Returns whether the message has no other purpose.
-    fn take_contact(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis) -> bool {
-        let LearnerMessage::Ping { zxid, .. } = message else {
+    /// Handles a learner's signal. Returns `false` if its ping must also be handled as one of ZooKeeper's.
+    fn take_learners_signal(&mut self, id: LearnerId, signal: Signal, now: Millis) -> bool {
+        let Some(learner) = self.learners.get_mut(&id) else {
             return false;
         };
-        match (
-            Signal::decode(*zxid),
-            self.learners.get_mut(&id).filter(|learner| learner.is_current()),
-        ) {
-            (Some(Signal::Beat(beat)), Some(_)) => {
+        match signal {
+            Signal::Beat(beat) if learner.is_current() => {
                 self.take_learners_beat(id, beat, now);
                 beat.time.is_none()
             }
-            (Some(Signal::PartialReport), Some(learner)) => {
+            Signal::PartialReport if learner.is_current() => {
                 learner.is_report_partial = true;
                 true
             }
-            _ => false,
+            Signal::Pause if learner.pause == Some(Pause::Asked) => {
+                learner.pause = Some(Pause::Confirmed);
+                true
+            }
+            Signal::Room(report) => learner.room.as_mut().is_some_and(|room| room.reported(report)),
+            Signal::Drain(signal) => learner.drain.as_mut().is_some_and(|drain| drain.take_signal(signal)),
+            Signal::Beat(_)
+            | Signal::PartialReport
+            | Signal::Pause
+            | Signal::Tree(_)
+            | Signal::Terms(_)
+            | Signal::CurrentRules
+            | Signal::KeeperWrites
+            | Signal::Successor(_) => false,
         }
     }
 
@@ -215,13 +225,15 @@ impl<O: Outside> Member<O> {
                 return Ok(());
             }
             if let LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. } = &run[0] {
-                self.meet_learner(id, *info, now);
+                self.meet_learner(id, *info, matches!(run[0], LearnerMessage::FollowerInfo { .. }), now);
             }
-            self.note_offer_to_compare(id, &run[0]);
+            if let [LearnerMessage::Ping { zxid, .. }] = run
+                && let Some(signal) = Signal::decode(*zxid)
+                && self.take_learners_signal(id, signal, now)
+            {
+                continue;
+            }
             match run {
-                [message] if self.take_contact(id, message, now) => {}
-                [message] if self.take_report(id, message) => {}
-                [message] if self.handover.take_message(id, message) => {}
                 [LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }]
                     if self.peer.members().is_dynamic()
                         && info.config_version > Some(self.peer.members().committed().version) =>
@@ -364,14 +376,14 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    pub(crate) fn refuse_learner(&mut self, out: &mut O, id: LearnerId, why: &'static str) -> Result<(), Stopped> {
+    pub(super) fn refuse_learner(&mut self, out: &mut O, id: LearnerId, why: &'static str) -> Result<(), Stopped> {
         out.close_learner(id, why);
         self.learner_lost(out, id)
     }
 
     // Performs an action that the replication state machine (`Peer`) has requested while this server is the leader.
 
-    pub(crate) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
+    pub(super) fn lead(&mut self, out: &mut O, effect: LeaderEffect) -> Result<(), Stopped> {
         match effect {
             // Step down, because some of this server's transactions are not on disk. This can happen if it ran as an
             // observer without a transaction log, and only found out during the election that it is now a voter.
@@ -408,7 +420,7 @@ impl<O: Outside> Member<O> {
                 out.send_tree(id);
             }
             LeaderEffect::Close(id, why) => {
-                self.forget_learner(id);
+                self.learners.remove(&id);
                 out.close_learner(id, why);
             }
             LeaderEffect::Established(epoch) => self.serve_epoch(out, MemberRole::Leader, epoch),

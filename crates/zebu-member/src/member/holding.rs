@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use zebu_node::{ClientRequests, Host, Loss, SessionHandle, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
 
+use super::{Duty, Member};
 use crate::fault::Fault;
-use crate::member::{Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
 use crate::rules::hold::{Check, Hold};
 
@@ -15,22 +15,22 @@ const WITHHELD_BYTES_MAX: usize = 64 << 20;
 
 /// The clients that wait for the next leader.
 #[derive(Debug, Default)]
-pub(crate) struct Holding {
-    pub(crate) hold: Hold,
+pub(super) struct Holding {
+    pub(super) hold: Hold,
     /// The end of the log, while its uncommitted part is not applied yet. Until then, the tree can be read, and clients
     /// outlive the loss of that part.
-    pub(crate) unapplied_until: Option<Zxid>,
+    pub(super) unapplied_until: Option<Zxid>,
     /// Whether the sessions belong to the link that has ended, as on followers that serve observers.
     owned_by_link: bool,
     /// Until when other servers may hold their clients, whom they would lose if they were sent the whole tree.
     others_until: Option<Millis>,
     /// The requests that wait, in order. They count as in flight, so the host's limits bound them.
-    pub(crate) parked: Vec<ClientRequests>,
+    pub(super) parked: Vec<ClientRequests>,
 }
 
 impl<O: Outside> Member<O> {
     /// Makes further requests and handshakes wait for the next leader, if this server will hold its clients.
-    pub(crate) fn park_requests(&mut self, now: Millis) {
+    pub(super) fn park_requests(&mut self, now: Millis) {
         if self.config.hold_clients_ms > 0 && self.ending.is_none() {
             self.holding.hold.announce();
             self.early_clients.leader_lost(now);
@@ -39,7 +39,7 @@ impl<O: Outside> Member<O> {
 
     /// Carries out the requests that have waited, and reports what has become of the connections. Requests of closed
     /// connections are dropped.
-    pub(crate) fn unpark_requests(&mut self, out: &mut O) {
+    pub(super) fn unpark_requests(&mut self, out: &mut O) {
         self.holding.hold = Hold::None;
         let mut parked = core::mem::take(&mut self.holding.parked);
         if self.has(Fault::ReordersParked) {
@@ -58,7 +58,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Holds or disconnects the clients of the role that has just ended. A Java server would have served until `since`.
-    pub(crate) fn hold_clients(&mut self, out: &mut O, ended: MemberRole, since: Millis) {
+    pub(super) fn hold_clients(&mut self, out: &mut O, ended: MemberRole, since: Millis) {
         if self.holding.hold.since().is_some() {
             // An attempt to take a role has failed. That does not prolong the hold.
             return;
@@ -85,7 +85,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Disconnects the held clients if their time is over, or if waiting cannot help them.
-    pub(crate) fn watch_hold(&mut self, out: &mut O) {
+    pub(super) fn watch_hold(&mut self, out: &mut O) {
         if self
             .holding
             .others_until
@@ -123,7 +123,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Applies the part of the log that was left unapplied for the held clients, but nothing after `end`.
-    pub(crate) fn apply_log(&mut self, out: &mut O, end: Option<Zxid>) -> Result<(), Stopped> {
+    pub(super) fn apply_log(&mut self, out: &mut O, end: Option<Zxid>) -> Result<(), Stopped> {
         if let Some(last) = self.holding.unapplied_until.take() {
             self.node.committed(end.map_or(last, |end| end.min(last)));
         }
@@ -132,7 +132,7 @@ impl<O: Outside> Member<O> {
 
     /// Disconnects the held clients before the tree is replaced: their watches would miss changes, and their output may
     /// show changes that are taken back.
-    pub(crate) fn end_hold_for_new_tree(&mut self, out: &mut O) {
+    pub(super) fn end_hold_for_new_tree(&mut self, out: &mut O) {
         self.node.forget_closes();
         if !self.has(Fault::HoldsAcrossTrees) {
             self.end_hold(out, Loss::NewTree);
@@ -140,7 +140,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Decides whether the held clients may continue in `epoch`, and disconnects them if not.
-    pub(crate) fn meet_leader(&mut self, out: &mut O, epoch: Epoch) {
+    pub(super) fn meet_leader(&mut self, out: &mut O, epoch: Epoch) {
         let is_same_leader = self.moves.served() == Some(epoch);
         let has_all_moves = self.moves.serve(epoch, self.leader.promise()) || self.has(Fault::TrustsAnyLeader);
         if !has_all_moves || is_same_leader && self.holding.owned_by_link {
@@ -158,12 +158,12 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns whether connections could outlive the present leader.
-    pub(crate) fn may_hold(&self) -> bool {
+    pub(super) fn may_hold(&self) -> bool {
         self.config.hold_clients_ms > 0 && (self.leader.records_moves() || self.has(Fault::TrustsAnyLeader))
     }
 
     /// Disconnects the held clients, if there are any.
-    pub(crate) fn end_hold(&mut self, out: &mut O, why: Loss) {
+    pub(super) fn end_hold(&mut self, out: &mut O, why: Loss) {
         if self.holding.hold.since().is_some() {
             self.disconnect_clients(out, why);
         }

@@ -7,9 +7,9 @@ use zebu_proto::quorum::{Beat, Doubt, Notification, Signal};
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{Leader, LearnerId, Outgoing};
 
+use super::Member;
 use crate::fault::Fault;
 use crate::links::learners::Learner;
-use crate::member::Member;
 use crate::outside::{Event, MemberRole, Outside};
 use crate::rules::failure_detector::FailureDetector;
 use crate::rules::leases::{Confirmations, Confirmer};
@@ -23,10 +23,10 @@ const UNHEARD_MS_MIN: u64 = 1000;
 
 /// The part of a member's contact with the others that outlasts a role.
 #[derive(Debug)]
-pub(crate) struct Contact {
-    pub(crate) times: ContactTimes,
-    pub(crate) detector: FailureDetector,
-    pub(crate) confirmations: Confirmations,
+pub(super) struct Contact {
+    pub(super) times: ContactTimes,
+    pub(super) detector: FailureDetector,
+    pub(super) confirmations: Confirmations,
     /// Until when a Java server would have stayed in the last role, if a silence has ended that role sooner.
     patience: Option<Millis>,
 }
@@ -53,7 +53,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Closes the connections whose leases have ended, and gives up on silent servers.
-    pub(crate) fn watch_contact(&mut self, out: &mut O) -> Result<(), Stopped> {
+    pub(super) fn watch_contact(&mut self, out: &mut O) -> Result<(), Stopped> {
         let now = out.host().mono();
         if let Some(at) = self.peer.as_leader().and_then(Leader::confirmed_at) {
             self.confirm(out, at, now);
@@ -106,7 +106,7 @@ impl<O: Outside> Member<O> {
     // Leases.
 
     /// Begins the leases of a role. Held connections keep theirs until the new leader confirms more.
-    pub(crate) fn begin_leases(&mut self, out: &mut O, role: MemberRole) {
+    pub(super) fn begin_leases(&mut self, out: &mut O, role: MemberRole) {
         let now = out.host().mono();
         self.close_lapsed(out, now);
         let Some(contact) = &mut self.contact else { return };
@@ -129,7 +129,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Keeps all sessions of this new leader for as long as a server of its predecessor may still have their clients.
-    pub(crate) fn outlast_old_leases(&mut self, now: Millis) {
+    pub(super) fn outlast_old_leases(&mut self, now: Millis) {
         let Some(contact) = &self.contact else { return };
         let patience = contact.patience.filter(|_| !self.has(Fault::ExpiresBeforeSyncLimit));
         let until = patience.map_or(now, |end| end.plus(RECONNECT_MS));
@@ -190,7 +190,7 @@ impl<O: Outside> Member<O> {
     // Silence.
 
     /// Sets the limit for silence. A learner's objection to an early failover travels to the leader, and from there to all.
-    pub(crate) fn adapt_limit(&mut self, now: Millis) {
+    pub(super) fn adapt_limit(&mut self, now: Millis) {
         let Some(contact) = &mut self.contact else { return };
         if self.learners.values().any(Learner::lacks_leases) {
             contact.detector.learner_lacks_leases(now);
@@ -247,7 +247,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Notes what a notification says about this learner's leader.
-    pub(crate) fn note_opinion(&mut self, from: Sid, notification: &Notification, now: Millis) {
+    pub(super) fn note_opinion(&mut self, from: Sid, notification: &Notification, now: Millis) {
         if let Some((leader, epoch)) = self.leadership()
             && let Some(contact) = &mut self.contact
             && self.peer.members().is_voter(from)
@@ -259,7 +259,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Notes that a role ends, and returns until when a Java server would have stayed in it.
-    pub(crate) fn end_contact(&mut self, now: Millis) -> Millis {
+    pub(super) fn end_contact(&mut self, now: Millis) -> Millis {
         let Some(contact) = &mut self.contact else { return now };
         let silent_since = contact.confirmations.late_since(now);
         let patience = silent_since.and_then(|since| contact.detector.end_of_patience(since, now));
@@ -268,7 +268,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns whether a follower has missed so many heartbeats that nobody should count on it.
-    pub(crate) fn is_unheard(&self, sid: Sid) -> bool {
+    pub(super) fn is_unheard(&self, sid: Sid) -> bool {
         let Some(Contact { detector, times, .. }) = &self.contact else {
             return false;
         };
@@ -278,7 +278,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Runs `write`, which keeps this server from sending until the disk is done. Meanwhile only `syncLimit` applies.
-    pub(crate) fn while_silent<R>(&self, out: &mut O, write: impl FnOnce(&mut O) -> R) -> R {
+    pub(super) fn while_silent<R>(&self, out: &mut O, write: impl FnOnce(&mut O) -> R) -> R {
         let Some(contact) = self.contact.as_ref().filter(|_| !self.has(Fault::WritesUnannounced)) else {
             return write(out);
         };
@@ -310,25 +310,25 @@ impl<O: Outside> Member<O> {
     // The link to the leader.
 
     /// Notes that bytes of the leader have arrived.
-    pub(crate) fn leader_heard(&mut self, now: Millis) {
+    pub(super) fn leader_heard(&mut self, now: Millis) {
         self.leader.pulse.heard(now);
         self.leader.pre_vote = PreVote::default();
     }
 
     /// Returns a heartbeat for the leader, once the leader has sent one.
-    pub(crate) fn beat_for_leader(&self, time: Option<Millis>) -> Option<Signal> {
+    pub(super) fn beat_for_leader(&self, time: Option<Millis>) -> Option<Signal> {
         let contact = self.contact.as_ref().filter(|_| self.leader.pulse.has_beats())?;
         Some(contact.detector.beat(time))
     }
 
     /// Shows the leader a sign of life without a ping.
-    pub(crate) fn greet_leader(&self, out: &mut O) {
+    pub(super) fn greet_leader(&self, out: &mut O) {
         if let Some(beat) = self.beat_for_leader(None) {
             out.send_to_leader(&beat.into());
         }
     }
 
-    pub(crate) fn take_leaders_beat(&mut self, out: &mut O, beat: Beat) -> Result<(), Stopped> {
+    pub(super) fn take_leaders_beat(&mut self, out: &mut O, beat: Beat) -> Result<(), Stopped> {
         if self.peer.established().is_none() {
             return Ok(());
         }
@@ -358,13 +358,13 @@ impl<O: Outside> Member<O> {
     // The links to learners.
 
     /// Notes that bytes of a learner have arrived.
-    pub(crate) fn learner_heard(&mut self, id: LearnerId, now: Millis) {
+    pub(super) fn learner_heard(&mut self, id: LearnerId, now: Millis) {
         if let Some(learner) = self.learners.get_mut(&id) {
             learner.pulse.heard(now);
         }
     }
 
-    pub(crate) fn take_learners_beat(&mut self, id: LearnerId, beat: Beat, now: Millis) {
+    pub(super) fn take_learners_beat(&mut self, id: LearnerId, beat: Beat, now: Millis) {
         let (Some(learner), Some(contact)) = (self.learners.get_mut(&id), &self.contact) else {
             return;
         };
@@ -387,7 +387,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns the heartbeat that only announces the limit, if the learner gets heartbeats.
-    pub(crate) fn greeting_for(&self, id: LearnerId) -> Option<Signal> {
+    pub(super) fn greeting_for(&self, id: LearnerId) -> Option<Signal> {
         Some(
             self.contact
                 .as_ref()
@@ -398,7 +398,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Returns the heartbeat that takes the place of a ping, if the learner gets heartbeats.
-    pub(crate) fn beat_for(&self, id: LearnerId) -> Option<Signal> {
+    pub(super) fn beat_for(&self, id: LearnerId) -> Option<Signal> {
         let contact = self.contact.as_ref().filter(|_| self.gets_beats(id))?;
         let (learner, own) = (self.learners.get(&id)?, contact.confirmations.at());
         let is_of_pair = |sid| sid == self.config.sid || sid == learner.info.sid;

@@ -5,11 +5,11 @@ use zebu_node::{Close, Host, Loss, NextLeader, Node, NodeRole, Now, Outputs as _
 use zebu_proto::{Epoch, Millis, Zxid};
 use zebu_zab::{HANDED_OVER, RecentHistory};
 
+use super::{Conn, Duty, Member};
 use crate::fault::Fault;
 use crate::links::leader::LeaderLink;
-use crate::member::{Conn, Duty, Member};
 use crate::outside::{Event, MemberRole, Outside};
-use crate::room::RoomReports;
+use crate::rules::digests::Comparison;
 use crate::rules::grace::Grace;
 
 /// Minimum time without a leader before a server serves read-only clients. Source: `QuorumPeer.run`.
@@ -17,23 +17,23 @@ const READ_ONLY_GRACE_MS_MIN: u64 = 2000;
 
 /// State of a server that has stopped leading, following or observing, and has not started the next election yet.
 #[derive(Debug, Default)]
-pub(crate) struct Settling {
+pub(super) struct Settling {
     /// Whether the server must reload its data from disk, because the in-memory tree differs from what is stored there.
     must_reload: bool,
     /// Earliest time at which the server may start looking for a leader.
-    pub(crate) not_before: Option<Millis>,
+    pub(super) not_before: Option<Millis>,
 }
 
 /// State of a server that is looking for a leader.
 #[derive(Debug, Default)]
-pub(crate) struct Looking {
+pub(super) struct Looking {
     /// Time at which to start serving read-only clients if no leader has been found.
-    pub(crate) read_only_at: Option<Millis>,
+    pub(super) read_only_at: Option<Millis>,
 }
 
 impl<O: Outside> Member<O> {
     /// Stops leading, following or observing. Holds the clients and prepares for the next election.
-    pub(crate) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
+    pub(super) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
         // Send the replies for committed transactions before holding the clients. Some may still be unsent,
         // because a leader that is handing over steps down as soon as its last transaction commits.
@@ -55,11 +55,11 @@ impl<O: Outside> Member<O> {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
             out.host().mono().plus(delay_ms)
         });
-        self.room_reports = RoomReports::default();
+        self.full_disk.end_role();
         self.learners.clear();
         self.leader = LeaderLink::default();
         self.grace = Grace::default();
-        self.trees.end_role();
+        self.comparison = Comparison::default();
 
         self.duty = Duty::Settling(Settling {
             must_reload,
@@ -69,7 +69,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Starts the next election once all transactions in the log are durable.
-    pub(crate) fn look_when_settled(&mut self, out: &mut O) -> Result<(), Stopped> {
+    pub(super) fn look_when_settled(&mut self, out: &mut O) -> Result<(), Stopped> {
         let Duty::Settling(settling) = &mut self.duty else {
             return Ok(());
         };
@@ -103,7 +103,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Starts looking for a leader. `last` is the last transaction in this server's history.
-    pub(crate) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
+    pub(super) fn look(&mut self, out: &mut O, last: Zxid, reloaded: Option<RecentHistory>) -> Result<(), Stopped> {
         out.note(Event::Looking);
         // If this server's disk is nearly full, let any other candidate with equally recent data win the election.
         let lacks_room = out.host().room().disk > Shortage::None || self.full_disk.makes_way(out.host().mono());
@@ -131,7 +131,10 @@ impl<O: Outside> Member<O> {
     }
 
     /// Ends the election, whether or not a leader was found.
-    pub(crate) fn end_search(&mut self, out: &mut O) {
+    pub(super) fn end_search(&mut self, out: &mut O) {
+        assert!(self.learners.is_empty(), "no learner outlasts a role");
+        assert!(self.leader.terms.is_none(), "no terms outlast their leader");
+        assert!(!self.handover.is_in_progress(), "no handover outlasts a role");
         out.note(Event::Found);
         if self.node.role() == NodeRole::ReadOnly {
             self.stop_serving(out);
@@ -147,7 +150,7 @@ impl<O: Outside> Member<O> {
     /// transactions without logging them and later sends them to learners (ZOOKEEPER-3526).
     ///
     /// Source: `QuorumPeer.run`, `ReadOnlyZooKeeperServer`.
-    pub(crate) fn read_only_if_due(&mut self, out: &mut O, now: Millis) -> Result<(), Stopped> {
+    pub(super) fn read_only_if_due(&mut self, out: &mut O, now: Millis) -> Result<(), Stopped> {
         if let Duty::Looking(looking) = &mut self.duty
             && looking.read_only_at.take_if(|at| *at <= now).is_some()
             && self.peer.refusal().is_none()
@@ -161,7 +164,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
-    pub(crate) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
+    pub(super) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
         self.meet_leader(out, epoch);
         self.forget_wrong_leader(out);
         let leader = Some(NextLeader {
@@ -222,7 +225,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Stops serving clients.
-    pub(crate) fn stop_serving(&mut self, out: &mut O) {
+    pub(super) fn stop_serving(&mut self, out: &mut O) {
         if self.role != MemberRole::Looking {
             self.early_clients.leader_lost(out.host().mono());
         }
@@ -235,11 +238,16 @@ impl<O: Outside> Member<O> {
         }
         out.note(Event::Role(MemberRole::Looking));
         self.hold_clients(out, ended, since);
+        assert!(!self.node.has_handshakes(), "no handshake outlasts a role");
+        assert!(
+            self.holding.hold.since().is_some() || !self.node.has_connections(),
+            "without a role, every connection is held"
+        );
     }
 
     /// Ends the wait for all clients that connected while there was no leader. If the server is now ready for clients,
     /// handles their connect requests. Otherwise closes their connections.
-    pub(crate) fn release_early_clients(&mut self, out: &mut O) {
+    pub(super) fn release_early_clients(&mut self, out: &mut O) {
         for (conn, request) in self.early_clients.take() {
             if !self.try_handshake(out, &conn, &request) {
                 out.host().read(|_, outputs| outputs.close(&conn, Close::Now));
@@ -248,7 +256,7 @@ impl<O: Outside> Member<O> {
     }
 
     /// Disconnects clients that have waited for a leader long enough, so that they try other servers.
-    pub(crate) fn turn_early_clients_away(&mut self, out: &mut O, now: Millis) {
+    pub(super) fn turn_early_clients_away(&mut self, out: &mut O, now: Millis) {
         if self.early_clients.deadline().is_some_and(|deadline| deadline <= now) {
             self.release_early_clients(out);
         }
