@@ -11,7 +11,7 @@ use zebu_proto::quorum::{
 };
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::Tree;
-use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory, Remains};
+use zebu_zab::{LearnerId, LogRead, Members, Mismatch, Proposal, RecentHistory, Remains, RoleEnd};
 
 use crate::rules::routes::Route;
 
@@ -263,7 +263,7 @@ pub enum Event<'a> {
     /// The server's role in the ensemble has ended.
     RoleOver {
         /// The reason.
-        why: &'static str,
+        why: RoleEnd,
     },
     /// This server, as leader, has just proposed these transactions.
     Proposed(&'a [Proposal]),

@@ -15,10 +15,7 @@ use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use crate::history::{NO_HISTORY, Proposal, RecentHistory, follows};
 use crate::leader::{OwnHistory, Times};
-use crate::role_output::RoleOutput;
-
-/// Reason reported when a learner loses its connection to the leader, for example when the leader restarts.
-pub const LEADER_LOST: &str = "the connection to the leader is lost";
+use crate::role_output::{RoleEnd, RoleOutput};
 
 /// An action requested by a learner. The driver may carry out each action immediately, in order.
 ///
@@ -292,16 +289,16 @@ impl Learner {
         }
     }
 
-    pub(crate) fn leave(&mut self, why: &'static str, out: &mut Effects) {
+    pub(crate) fn leave(&mut self, why: impl Into<RoleEnd>, out: &mut Effects) {
         if self.stage != Stage::Over {
             self.stage = Stage::Over;
-            out.push(RoleOutput::Ended(why));
+            out.push(RoleOutput::Ended(why.into()));
         }
     }
 
     /// Reports that the connection to the leader could not be opened, or was closed.
     pub(crate) fn lost(&mut self, out: &mut Effects) {
-        self.leave(LEADER_LOST, out);
+        self.leave(RoleEnd::LeaderLost, out);
     }
 
     /// Called when the connection to the leader has opened. Sends this server's id and accepted epoch to the leader.

@@ -33,11 +33,12 @@ pub use catch_up::{LogRead, SyncLimits};
 pub use election::{ElectionTimes, Outgoing};
 pub use evidence::Mismatch;
 pub use history::{LogPart, Proposal, RecentHistory, follows};
-pub use leader::{HANDED_OVER, Leader, LeaderEffect, LearnerId, OwnHistory, RETIRED, SyncId, Times};
-pub use learner::{LEADER_LOST, Learner, LearnerEffect};
+pub use leader::{Leader, LeaderEffect, LearnerId, OwnHistory, SyncId, Times};
+pub use learner::{Learner, LearnerEffect};
 pub use members::Members;
 pub use observer_master::ObserverMaster;
 #[cfg(feature = "faults")]
 pub use peer::Faults;
 pub use peer::{Effect, IdentityEffect, IdentityRule, Peer, PeerConfig, Remains, RepairRule};
 pub use remedy::Remedy;
+pub use role_output::RoleEnd;

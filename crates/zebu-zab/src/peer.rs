@@ -27,12 +27,12 @@ use self::waiting::Wait;
 use crate::catch_up::{LogRead, SyncLimits};
 use crate::election::{Decision, Election, ElectionTimes, Outgoing, Standing};
 use crate::history::{LogPart, Proposal, RecentHistory};
-use crate::leader::{HANDED_OVER, Leader, LeaderEffect, LearnerId, OwnHistory, QUORUM_LOST, SyncId, Times};
+use crate::leader::{Leader, LeaderEffect, LearnerId, OwnHistory, SyncId, Times};
 use crate::learner::{Identity, Learner, LearnerEffect};
 use crate::members::{Members, may_stay};
 use crate::observer_master::{FollowerState, ObserverMaster};
 use crate::remedy::Remedy;
-use crate::role_output::RoleOutput;
+use crate::role_output::{RoleEnd, RoleOutput};
 
 /// A server's settings.
 #[derive(Clone, Debug)]
@@ -79,8 +79,8 @@ pub enum Effect {
     /// apply all appended transactions, and finish or cancel any pending write of an epoch file. It must then call
     /// [`Peer::settled`].
     Settle {
-        /// Reason to show in the log message.
-        why: &'static str,
+        /// The reason.
+        why: RoleEnd,
         /// Whether the in-memory tree differs from the data on disk, and must be reloaded before the next election.
         must_reload: bool,
     },
@@ -653,18 +653,19 @@ impl Peer {
     }
 
     /// Gives up the current role. `why` is the reason to show in the log message.
-    pub fn step_down(&mut self, why: &'static str, out: &mut Effects) {
+    pub fn step_down(&mut self, why: impl Into<RoleEnd>, out: &mut Effects) {
         if matches!(self.role, Role::Leading(_) | Role::Learning(..)) {
             self.settle(why, out);
         }
     }
 
-    fn settle(&mut self, why: &'static str, out: &mut Effects) {
+    fn settle(&mut self, why: impl Into<RoleEnd>, out: &mut Effects) {
+        let why = why.into();
         self.wait = None;
         let history = match core::mem::replace(&mut self.role, Role::Settling(None)) {
             Role::Leading(leader) => {
                 self.election.role_failed();
-                if why == QUORUM_LOST {
+                if why == RoleEnd::QuorumLost {
                     self.election.quorum_lost(leader.has_dropped_voter());
                 }
                 self.heirs = leader.heirs();
@@ -672,7 +673,7 @@ impl Peer {
             }
             Role::Learning(learner, _) => {
                 // After a handover, no election follows in which the old leader could show that it still runs.
-                if why != HANDED_OVER {
+                if why != RoleEnd::HandedOver {
                     self.election.given_up(learner.leader());
                 }
                 learner.into_history()

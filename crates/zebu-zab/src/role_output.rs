@@ -20,11 +20,46 @@ pub(crate) enum RoleOutput<E> {
         leader: Option<Sid>,
     },
     /// The role has ended for the given reason. The server looks for a leader again.
-    Ended(&'static str),
+    Ended(RoleEnd),
 }
 
 impl<E> From<E> for RoleOutput<E> {
     fn from(effect: E) -> Self {
         Self::Effect(effect)
+    }
+}
+
+/// Why a role has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RoleEnd {
+    /// A handover is complete.
+    HandedOver,
+    /// A reconfiguration has named another leader.
+    Retired,
+    /// An established leader has lost its followers.
+    QuorumLost,
+    /// A learner has lost its connection to the leader, for example because the leader restarts.
+    LeaderLost,
+    /// A reason that is only logged.
+    Other(&'static str),
+}
+
+impl RoleEnd {
+    /// Returns the words for the log.
+    #[must_use]
+    pub const fn text(self) -> &'static str {
+        match self {
+            Self::HandedOver => "leadership is handed over",
+            Self::Retired => "another server leads with the new configuration",
+            Self::QuorumLost => "too few followers are left for a quorum",
+            Self::LeaderLost => "the connection to the leader is lost",
+            Self::Other(text) => text,
+        }
+    }
+}
+
+impl From<&'static str> for RoleEnd {
+    fn from(text: &'static str) -> Self {
+        Self::Other(text)
     }
 }

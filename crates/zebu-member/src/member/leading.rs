@@ -7,7 +7,7 @@ use bytes::Bytes;
 use zebu_node::{Arena, Host, NodeRole, Revalidation, SessionRequest, Stopped, has_keeper_write};
 use zebu_proto::quorum::{Capability, LeaderMessage, LearnerInfo, LearnerMessage, PROTOCOL_VERSION, Signal};
 use zebu_proto::{Millis, OpCode, Sid};
-use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RETIRED, SyncId};
+use zebu_zab::{Leader, LeaderEffect, LearnerId, Proposal, RoleEnd, SyncId};
 
 use super::learning::OFFERS;
 use super::sessions::key_of;
@@ -295,7 +295,7 @@ impl<O: Outside> Member<O> {
                 // instead of blaming the learner.
                 let is_retired = has_history && self.peer.as_leader().is_some_and(Leader::is_retired);
                 let why = if is_retired {
-                    RETIRED
+                    RoleEnd::Retired.text()
                 } else {
                     "the learner sent a request out of turn"
                 };

@@ -3,7 +3,7 @@
 
 use zebu_node::{Close, Host, Loss, NextLeader, Node, NodeRole, Now, Outputs as _, Replica, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
-use zebu_zab::{HANDED_OVER, RecentHistory};
+use zebu_zab::{RecentHistory, RoleEnd};
 
 use super::{Conn, Duty, Member};
 use crate::fault::Fault;
@@ -33,7 +33,7 @@ pub(super) struct Looking {
 
 impl<O: Outside> Member<O> {
     /// Stops leading, following or observing. Holds the clients and prepares for the next election.
-    pub(super) fn settle(&mut self, out: &mut O, why: &'static str, must_reload: bool) -> Result<(), Stopped> {
+    pub(super) fn settle(&mut self, out: &mut O, why: RoleEnd, must_reload: bool) -> Result<(), Stopped> {
         out.note(Event::RoleOver { why });
         // Send the replies for committed transactions before holding the clients. Some may still be unsent,
         // because a leader that is handing over steps down as soon as its last transaction commits.
@@ -51,7 +51,7 @@ impl<O: Outside> Member<O> {
         out.end_links();
         // An observer waits for a random delay before looking for a leader, unless one is named. Source:
         // `Observer.waitForObserverElectionDelay`.
-        let not_before = (self.peer.is_observer() && why != HANDED_OVER).then(|| {
+        let not_before = (self.peer.is_observer() && why != RoleEnd::HandedOver).then(|| {
             let delay_ms = out.random_below(self.config.observer_election_delay_ms);
             out.host().mono().plus(delay_ms)
         });

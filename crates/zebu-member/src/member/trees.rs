@@ -100,18 +100,18 @@ impl<O: Outside> Member<O> {
             return;
         };
         let finding = match outcome {
-            Outcome::LeaderProven => {
+            Outcome::Proven => {
                 if own.first_mismatch.is_some() || self.doubts_tree(out) {
                     self.clear_tree(out);
                 }
                 return self.send_verdicts(out, own.digest);
             }
-            Outcome::LeaderOutvoted => {
+            Outcome::Outvoted => {
                 self.send_verdicts(out, report.digest);
                 note_verdict(out, difference(own, report.digest));
                 TreeFinding::LeaderOutvoted(own.zxid)
             }
-            Outcome::LeaderDoubted => TreeFinding::LeaderDoubted(own.zxid),
+            Outcome::Doubted => TreeFinding::LeaderDoubted(own.zxid),
         };
         let now = out.host().mono();
         if self.node.role() == NodeRole::Leading && self.own_tree.makes_way(outcome, now, self.faults) {

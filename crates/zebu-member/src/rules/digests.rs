@@ -91,7 +91,7 @@ impl OwnTree {
     /// Returns whether this leader hands over now. Without a decision, that happens once: with three different trees, each
     /// server would make way in turn.
     pub(crate) fn makes_way(&mut self, outcome: Outcome, now: Millis, faults: Faults) -> bool {
-        let may_repeat = |at| outcome == Outcome::LeaderOutvoted && now.since(at) >= STEP_DOWN_EVERY_MS;
+        let may_repeat = |at| outcome == Outcome::Outvoted && now.since(at) >= STEP_DOWN_EVERY_MS;
         let is_due = self.stepped_down_at.is_none_or(may_repeat) && !faults.has(Fault::LeadsWithWrongTree);
         if is_due {
             self.stepped_down_at = Some(now);
@@ -116,10 +116,10 @@ impl OwnTree {
 /// What the answers so far say about the leader's tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    LeaderProven,
-    LeaderOutvoted,
+    Proven,
+    Outvoted,
     /// No tree has a quorum, but a learner's fits the history and the leader's does not.
-    LeaderDoubted,
+    Doubted,
 }
 
 /// The leadership in which trees are compared.
@@ -197,11 +197,11 @@ impl Comparison {
             false => self.suspects.remove(&sid),
         };
         if self.is_proven(own.digest, own, jury) || jury.faults.has(Fault::JudgesTreesAlone) {
-            Some((Outcome::LeaderProven, own))
+            Some((Outcome::Proven, own))
         } else if self.is_proven(report.digest, own, jury) {
-            Some((Outcome::LeaderOutvoted, own))
+            Some((Outcome::Outvoted, own))
         } else {
-            (is_in_doubt && differs && jury.is_witness(&report)).then_some((Outcome::LeaderDoubted, own))
+            (is_in_doubt && differs && jury.is_witness(&report)).then_some((Outcome::Doubted, own))
         }
     }
 
@@ -262,11 +262,11 @@ mod tests {
             faults: Faults::default(),
         };
         for ([own, second, third], expected) in [
-            ([sound(7), sound(8), sound(7)], Some(Outcome::LeaderProven)),
-            ([sound(7), sound(8), sound(8)], Some(Outcome::LeaderOutvoted)),
+            ([sound(7), sound(8), sound(7)], Some(Outcome::Proven)),
+            ([sound(7), sound(8), sound(8)], Some(Outcome::Outvoted)),
             ([sound(7), doubted(8), doubted(8)], None),
-            ([doubted(7), sound(7), sound(8)], Some(Outcome::LeaderDoubted)),
-            ([doubted(7); 3], Some(Outcome::LeaderProven)),
+            ([doubted(7), sound(7), sound(8)], Some(Outcome::Doubted)),
+            ([doubted(7); 3], Some(Outcome::Proven)),
         ] {
             let mut comparison = Comparison::default();
             comparison.begin(own);

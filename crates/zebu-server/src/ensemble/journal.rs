@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use zebu_member::{Event, MemberRole};
 use zebu_node::{ConfirmBy, HoldReport};
 use zebu_proto::{Epoch, Millis, Sid};
-use zebu_zab::{HANDED_OVER, LEADER_LOST, Peer, RETIRED};
+use zebu_zab::{Peer, RoleEnd};
 
 use super::unserved::{self, OutageReport, Unserved};
 use super::{repair, set_aside};
@@ -206,10 +206,11 @@ fn log_hold(shared: &Shared, report: &HoldReport) {
     tracing::info!(target: LOG_TARGET, kept, closed, why_closed, repeated_writes, "client connections after the loss of the leader");
 }
 
-fn log_end_of_role(shared: &Shared, why: &'static str) {
+fn log_end_of_role(shared: &Shared, end: RoleEnd) {
+    let why = end.text();
     if shared.is_stopping() {
         tracing::info!(target: LOG_TARGET, why, "no longer a part of the ensemble");
-    } else if [LEADER_LOST, RETIRED, HANDED_OVER].contains(&why) {
+    } else if [RoleEnd::LeaderLost, RoleEnd::Retired, RoleEnd::HandedOver].contains(&end) {
         // Do not warn yet, because it is normal for a leader to be restarted or replaced. A warning follows if no
         // leader is found soon.
         tracing::info!(target: LOG_TARGET, why, "looking for a leader");

@@ -158,8 +158,11 @@ fn a_connection_is_closed_if_a_restart_may_have_lost_the_record_of_its_move() {
 fn a_connection_is_closed_if_its_leader_had_no_room_to_record_a_move() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        let [leader, _] = search_on_the_leader(&mut ensemble, |ensemble, _| {
-            (0..3).for_each(|index| ensemble.exhaust_disk(index, 400));
+        // The leader must have nobody to hand over to.
+        let leader = ensemble.leader()?;
+        (1..3).for_each(|step| ensemble.fill_disk((leader + step) % 3, 1000));
+        search_on_the_leader(&mut ensemble, |ensemble, _| {
+            ensemble.exhaust_disk(leader, 400);
             ensemble.run_for(100).unwrap();
         })?;
         ensemble.crash(leader, true);

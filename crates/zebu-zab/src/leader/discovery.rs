@@ -1,8 +1,8 @@
 //! Discovery phase: a quorum of servers report their accepted epochs, then accept a higher one.
 
-use super::reconfiguration::RETIRED;
 use super::*;
 use crate::history::NO_HISTORY;
+use crate::role_output::RoleEnd;
 
 /// The last usable epoch. Zxids in later epochs are negative, and Java ZooKeeper orders them differently.
 const LAST_EPOCH: Epoch = Epoch(i32::MAX.cast_unsigned());
@@ -45,7 +45,7 @@ impl Leader {
         out: &mut Effects,
     ) {
         if self.is_retired {
-            return self.close(id, RETIRED, out);
+            return self.close(id, RoleEnd::Retired.text(), out);
         }
         if sid == self.me {
             return self.close(id, "the learner has this server's id (myid)", out);

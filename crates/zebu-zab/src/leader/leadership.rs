@@ -1,13 +1,8 @@
 //! Uses pings and timeouts to check that this server is still the leader, and handles stepping down.
 
-use super::reconfiguration::RETIRED;
 use super::*;
+use crate::role_output::RoleEnd;
 
-/// Reason reported when an established leader has lost its followers.
-pub(crate) const QUORUM_LOST: &str = "too few followers are left for a quorum";
-
-/// Reason reported when a role ends with a complete handover.
-pub const HANDED_OVER: &str = "leadership is handed over";
 const HANDED_OVER_EARLY: &str = "leadership is handed over, although followers lack some proposals";
 
 impl Leader {
@@ -46,7 +41,7 @@ impl Leader {
             learner.is_synced() && is_voter && !learner.is_observer && learner.acked.max(self.start()) < last
         };
         if !self.learners.values().any(is_behind) {
-            self.resign(HANDED_OVER, out);
+            self.resign(RoleEnd::HandedOver, out);
         }
     }
 
@@ -195,7 +190,7 @@ impl Leader {
                 }
                 let has_waited = |since| now.since(since) >= self.times.tick_ms;
                 if self.retired_since.is_some_and(has_waited) {
-                    return self.resign(RETIRED, out);
+                    return self.resign(RoleEnd::Retired, out);
                 }
                 if self.handing_over_since.is_some_and(has_waited) {
                     return self.resign(HANDED_OVER_EARLY, out);
@@ -249,7 +244,7 @@ impl Leader {
             // stall until it times out.
             let following = self.count(Learner::follows);
             if !self.has_quorums(|sid| following.contains(&sid)) {
-                return self.resign(QUORUM_LOST, out);
+                return self.resign(RoleEnd::QuorumLost, out);
             }
             if self.is_survivor() {
                 // The ensemble has two voters, and this server now counts as a quorum by itself. Commit the proposals

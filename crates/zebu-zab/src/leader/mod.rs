@@ -19,13 +19,10 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerMessage, QuorumConfig, Role};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
-pub use self::leadership::HANDED_OVER;
-pub(crate) use self::leadership::QUORUM_LOST;
-pub use self::reconfiguration::RETIRED;
 use crate::catch_up::{CatchUp, Committed, LogRead, LogReads, Next, SyncLimits};
 use crate::history::{LogPart, Proposal, RecentHistory};
 use crate::members::{Members, may_stay};
-use crate::role_output::RoleOutput;
+use crate::role_output::{RoleEnd, RoleOutput};
 
 /// Identifies a learner's connection. Ids are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -509,10 +506,10 @@ impl Leader {
         out.push(LeaderEffect::Close(id, why).into());
     }
 
-    fn resign(&mut self, why: &'static str, out: &mut Effects) {
+    fn resign(&mut self, why: impl Into<RoleEnd>, out: &mut Effects) {
         if self.phase != Phase::Over {
             self.phase = Phase::Over;
-            out.push(RoleOutput::Ended(why));
+            out.push(RoleOutput::Ended(why.into()));
         }
     }
 

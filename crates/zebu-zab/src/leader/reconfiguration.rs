@@ -4,9 +4,7 @@
 //! Source: `Leader.propose`, `tryToCommit`, `getDesignatedLeader`, `startZkServer`.
 
 use super::*;
-
-/// Reason reported when a leader stops because a committed configuration names another leader.
-pub const RETIRED: &str = "another server leads with the new configuration";
+use crate::role_output::RoleEnd;
 
 impl Leader {
     /// Like [`Leader::propose`], for a transaction that changes the configuration to `config`. Until the change is
@@ -135,7 +133,7 @@ impl Leader {
 
     pub(super) fn check_retired(&mut self, out: &mut Effects) {
         if self.is_retired && !self.learners.values().any(Learner::is_synced) {
-            self.resign(RETIRED, out);
+            self.resign(RoleEnd::Retired, out);
         }
     }
 }

@@ -36,6 +36,6 @@ impl Peer {
     /// Gives up the current role, if any, and takes the next one under `successor`, without an election.
     pub fn turn_to(&mut self, successor: Sid, out: &mut Effects) {
         self.named = Some(successor).filter(|sid| self.config.members.is_voter(*sid));
-        self.step_down(HANDED_OVER, out);
+        self.step_down(RoleEnd::HandedOver, out);
     }
 }

@@ -234,7 +234,7 @@ impl Outside for Machine {
             Event::Tree(finding) => Step::TreeFinding(finding),
             Event::Elected => Step::Elected,
             Event::HoldEnded(report) => Step::WritesRepeated(report.repeated_writes),
-            Event::RoleOver { why } => Step::RoleOver(why),
+            Event::RoleOver { why } => Step::RoleOver(why.text()),
             Event::Proposed(proposals) => Step::Proposed(proposals.to_vec()),
             Event::Committed(zxid) => Step::Committed(zxid),
             Event::ProposalReceived(zxid) => {
