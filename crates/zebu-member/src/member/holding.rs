@@ -145,7 +145,7 @@ impl<O: Outside> Member<O> {
         let has_all_moves = self.moves.serve(epoch, self.leader.promise()) || self.has(Fault::TrustsAnyLeader);
         if !has_all_moves || is_same_leader && self.holding.owned_by_link {
             self.node.forget_closes();
-            self.end_hold(out, Loss::Moved);
+            self.end_hold(out, if self.may_hold() { Loss::Moved } else { Loss::NotHeld });
         }
         if let Some(at) = self
             .contact

@@ -399,6 +399,9 @@ impl<O: Outside> Member<O> {
             Signal::Drain(signal) => return Ok(self.leader.drain.take_signal(signal)),
             Signal::Pause if is_serving => self.pause(out.host().mono()),
             Signal::Successor(successor) if is_serving => {
+                if self.role == MemberRole::Follower {
+                    self.moves.leader_has_finished();
+                }
                 self.announce_successor(out, successor);
                 self.ask_peer(out, |peer, _, effects| peer.turn_to(successor, effects))?;
             }

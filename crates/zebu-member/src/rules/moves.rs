@@ -2,7 +2,7 @@
 //!
 //! A leader answers a resumed session once a quorum has *received* the record of the move. Each of those servers logs the
 //! record before it votes again, unless it crashes. So the next leader has the record if a quorum of its voters have lost
-//! nothing, or if it has made the record itself.
+//! nothing, or if it has every proposal of that leader.
 
 use zebu_proto::Epoch;
 use zebu_proto::quorum::Terms;
@@ -16,7 +16,8 @@ pub(crate) struct Moves {
     promise: Option<(Epoch, Epoch)>,
     /// Whether the log has a record of every move that this server has heard of.
     is_complete: bool,
-    led: Option<Epoch>,
+    /// An epoch of which this server has every proposal.
+    has_all_of: Option<Epoch>,
     served: Option<Epoch>,
 }
 
@@ -28,6 +29,11 @@ impl Moves {
     /// Returns the last epoch in which this server has served.
     pub(crate) const fn served(&self) -> Option<Epoch> {
         self.served
+    }
+
+    /// Notes that the leader has sent this follower its last proposal.
+    pub(crate) const fn leader_has_finished(&mut self) {
+        self.has_all_of = self.served;
     }
 
     /// Notes that the log is cut back or replaced.
@@ -44,7 +50,7 @@ impl Moves {
     /// so no epoch between these two was ever established. `is_quorum_complete` says whether the servers that have promised
     /// and [are complete](Self::is_complete) are a quorum too.
     pub(crate) fn lead(&mut self, previous: Epoch, epoch: Epoch, is_quorum_complete: bool, faults: Faults) -> Terms {
-        let has_all = is_quorum_complete || self.led == Some(previous) && self.is_complete;
+        let has_all = is_quorum_complete || self.has_all_of == Some(previous) && self.is_complete;
         let since = match self.promise {
             _ if faults.has(Fault::VouchesForEarlierLeaders) => Epoch(1),
             Some((latest, since)) if latest == previous && (has_all || faults.has(Fault::TrustsRestartedVoters)) => {
@@ -52,7 +58,7 @@ impl Moves {
             }
             _ => epoch,
         };
-        (self.promise, self.led) = (Some((epoch, since)), Some(epoch));
+        (self.promise, self.has_all_of) = (Some((epoch, since)), Some(epoch));
         self.terms()
     }
 
@@ -98,7 +104,7 @@ mod tests {
     fn a_leader_vouches_for_earlier_epochs_only_if_no_record_can_be_lost() {
         let follower = follower_of_epoch_5();
         let leader = Moves {
-            led: Some(Epoch(5)),
+            has_all_of: Some(Epoch(5)),
             ..follower
         };
         let without_room = Moves {

@@ -6,7 +6,7 @@ use core::fmt;
 /// Why a connection has not outlived a change of leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Loss {
-    /// The server or its last leader holds no clients.
+    /// The server holds no clients, or its last or next leader records no moves.
     NotHeld,
     /// The server stops.
     Stopping,
@@ -40,14 +40,14 @@ impl Loss {
     /// Returns whether a client has lost the connection of a live session, other than by design.
     #[must_use]
     pub const fn is_harmful(self) -> bool {
-        !matches!(self, Self::Handshake | Self::Ended | Self::KeeperWrites)
+        !matches!(self, Self::NotHeld | Self::Handshake | Self::Ended | Self::KeeperWrites)
     }
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::NotHeld => "holdClientsMs is 0, or the leader ran Java or an earlier zebu, or had a full disk",
+            Self::NotHeld => "holdClientsMs is 0, or a leader runs Java or an earlier zebu, or has a full disk",
             Self::Stopping => "this server stops",
             Self::NotServing => "this server serves no such clients in its new role",
             Self::TimeOver => "no leader in time (holdClientsMs)",
