@@ -5,6 +5,8 @@
 //! than in most releases of Java ZooKeeper. The learner first makes the history durable, and then `currentEpoch`. Only
 //! then does it acknowledge `NEWLEADER`. Acknowledgements of new proposals come last.
 
+mod backlog;
+
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -13,6 +15,8 @@ use bytes::Bytes;
 use zebu_proto::quorum::{ConfigVersion, LeaderMessage, LearnerInfo, LearnerMessage, QuorumConfig, Testimony};
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
+pub(crate) use self::backlog::Backlog;
+use self::backlog::Course;
 use crate::history::{NO_HISTORY, Proposal, RecentHistory, follows};
 use crate::leader::{OwnHistory, Times};
 use crate::role_output::RoleOutput;
@@ -122,6 +126,7 @@ pub struct Learner {
     bound_to: Epoch,
     /// Proposals that have not been applied yet.
     pending: VecDeque<Proposal>,
+    pub(crate) backlog: Backlog,
     /// Number of `pending` proposals that have been appended to the log.
     appended: usize,
     /// Zxid of the last proposal received. If none has been received, the last zxid of this server's history.
@@ -179,6 +184,7 @@ impl Learner {
             leaders_config: None,
             reconfigs: VecDeque::new(),
             pending: VecDeque::new(),
+            backlog: Backlog::new(usize::MAX),
             appended: 0,
             #[cfg(feature = "faults")]
             takes_any_epoch: false,
@@ -335,7 +341,8 @@ impl Learner {
             });
         }
         match (message, self.stage) {
-            (_, Stage::Over) => {}
+            // While this server connects again, the rest of a batch from the old connection may still arrive.
+            (_, Stage::Over | Stage::Connecting) => {}
             (LeaderMessage::LeaderInfo { epoch, testimony, .. }, Stage::Introduced) => {
                 self.promise(epoch, testimony, out)
             }
@@ -563,16 +570,29 @@ impl Learner {
         if zxid <= self.committed || zxid > self.last {
             return self.leave("the leader committed what it did not propose", out);
         }
-        if zxid != self.next_to_commit() {
+        let Some(proposal) = self.next_to_commit().filter(|next| next.zxid == zxid) else {
             return self.leave("the leader committed transactions out of order", out);
-        }
+        };
+        let txn_bytes = proposal.txn.len();
         self.committed = zxid;
         if self.stage == Stage::Broadcast {
-            self.apply(out);
+            return self.apply(out);
+        }
+        let may_ask_for_tree = self.stage == Stage::Syncing && !self.is_snapshot_pending && !self.wants_snapshot;
+        match self.backlog.add(txn_bytes, may_ask_for_tree) {
+            Course::Continue => {}
+            Course::AskForTree => {
+                self.begin_at(self.history.last());
+                self.ask_for_tree(out);
+            }
+            Course::Leave => self.leave(
+                "the writes during this server's synchronization need too much memory",
+                out,
+            ),
         }
     }
 
-    fn next_to_commit(&self) -> Zxid {
+    fn next_to_commit(&self) -> Option<&Proposal> {
         let is_committed = |proposal: &Proposal| proposal.zxid <= self.committed;
         // Find the first uncommitted proposal. Outside synchronization it is at the front of `pending`, so check there
         // before falling back to a binary search.
@@ -580,7 +600,7 @@ impl Learner {
             true => self.pending.partition_point(is_committed),
             false => 0,
         };
-        self.pending.get(next).map_or(Zxid(-1), |proposal| proposal.zxid)
+        self.pending.get(next)
     }
 
     fn apply(&mut self, out: &mut Effects) {

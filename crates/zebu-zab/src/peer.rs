@@ -119,6 +119,8 @@ pub struct Peer {
     /// The interval between pings to learners.
     ping_ms: u64,
     sync_limits: SyncLimits,
+    /// See [`Peer::with_backlog_limit`].
+    backlog_bytes_max: usize,
     /// How long an elected server waits for a quorum of voters to report their accepted epochs, in milliseconds
     /// (`zookeeper.leader.maxTimeToWaitForEpoch`).
     epoch_wait_ms_max: Option<u64>,
@@ -208,6 +210,7 @@ impl Peer {
             wait: None,
             reads_log: false,
             sync_limits: SyncLimits::default(),
+            backlog_bytes_max: usize::MAX,
             epoch_wait_ms_max: None,
             may_lead_alone: false,
             yields: false,
@@ -234,6 +237,16 @@ impl Peer {
     #[must_use]
     pub fn with_sync_limits(self, sync_limits: SyncLimits) -> Self {
         Self { sync_limits, ..self }
+    }
+
+    /// Limits the committed transactions that this server keeps in memory while it catches up. Above the limit, it asks for
+    /// the tree. If that is no longer possible, it starts again at twice the limit.
+    #[must_use]
+    pub fn with_backlog_limit(self, backlog_bytes_max: usize) -> Self {
+        Self {
+            backlog_bytes_max,
+            ..self
+        }
     }
 
     /// Limits how long a new leader waits for a quorum to report their accepted epochs

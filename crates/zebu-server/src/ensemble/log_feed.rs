@@ -16,6 +16,11 @@ use crate::state::thread::{PanicGuard, guarded};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::log_feed";
 
+/// How much log a learner that holds clients gets, however small the tree is. It covers the default hold of 3 s at 20 MB/s.
+/// The learner keeps all of it in memory, and has a bound of its own. Members usually have equal memory limits, so this
+/// server's limit lowers the amount, which spares a transfer that the learner would break off.
+const HELD_BYTES_MAX: usize = 64 << 20;
+
 /// Waits until all queued packets have been sent to the learner, then reads the next batch of transactions from the
 /// log. Returns `None` if the log cannot supply the requested transactions, or if sending the whole tree is cheaper.
 pub(super) async fn read(shared: &Arc<Shared>, link: Arc<Link>, read: LogRead, limit: LogLimit) -> Option<LogPart> {
@@ -52,10 +57,13 @@ fn read_portion(shared: &Shared, link: &Link, read: &LogRead, limit: LogLimit) -
         let factor = shared.config.ensemble.snapshot_size_factor;
         // Deviation: some learners get the log even where the tree is smaller. The tree would leave a gap in the history
         // of a backup, and cost a server the clients that it holds.
-        let needs_log = limit == LogLimit::None || link.sid().is_some_and(|sid| BACKUP_SIDS.contains(&sid));
-        let bytes_max = match factor >= 0.0 && needs_log {
-            true => u64::MAX,
-            false => store.log_part_bytes_max(factor)?,
+        let usual = store.log_part_bytes_max(factor)?;
+        let bytes_max = match limit {
+            _ if factor < 0.0 => usual,
+            // A backup writes the log out as it arrives.
+            _ if link.sid().is_some_and(|sid| BACKUP_SIDS.contains(&sid)) => u64::MAX,
+            LogLimit::None => usual.max(shared.memory.shares.buffer(HELD_BYTES_MAX, 12) as u64),
+            LogLimit::SizeOfSnapshot => usual,
         };
         store.log_part_reader(read.after, read.until, bytes_max)
     });

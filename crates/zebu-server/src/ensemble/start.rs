@@ -35,6 +35,9 @@ const LOG_TARGET: &str = "zebu_server::ensemble::start";
 /// Maximum total size of the transactions waiting to be written to this server's log, in bytes. Allowing a backlog lets
 /// the other servers keep committing while the local disk stalls. At 100 MB/s, this limit covers a two-second stall.
 const UNLOGGED_BYTES_MAX: usize = 256 << 20;
+/// Maximum total size of the transactions that this server keeps while it catches up. They take about three times as much
+/// memory: as received, decoded, and in the batch for the log.
+const BACKLOG_BYTES_MAX: usize = 512 << 20;
 
 /// The history that a server has on disk.
 pub(crate) struct OwnData {
@@ -112,7 +115,8 @@ pub(crate) fn start(
         true => Members::dynamic(Arc::new(list), last_seen.map(Arc::new)),
         false => Members::new(Arc::new(list)),
     };
-    let peer = peer(config, members, OwnData { recent, ..data });
+    let peer =
+        peer(config, members, OwnData { recent, ..data }).with_backlog_limit(memory.buffer(BACKLOG_BYTES_MAX, 12));
     let sid = config.server_id.unwrap_or_default();
     let membership = &config.ensemble.membership;
     let own = membership.members.get(&sid).map(|member| member.addresses.clone());

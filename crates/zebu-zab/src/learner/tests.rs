@@ -422,3 +422,34 @@ fn the_transfer_of_a_tree_may_take_longer_than_init_limit() {
     follower.learner.tick(Millis(10_000), &mut follower.out);
     assert!(matches!(follower.out[..], [RoleOutput::Ended(_)]));
 }
+
+#[test]
+fn learner_asks_for_the_tree_instead_of_a_long_log_and_leaves_if_the_writes_after_it_do_not_fit() {
+    let commit = |follower: &mut Follower, counter| {
+        let (zxid, txn) = (zxid(1, counter), Bytes::from_static(&[0; 600]));
+        assert_eq!(follower.hear(LeaderMessage::Proposal { zxid, txn }), vec![]);
+        follower.hear(LeaderMessage::Commit { zxid })
+    };
+    let mut follower = Follower::new();
+    follower.learner.backlog = Backlog::new(1000);
+    follower.hear(LeaderMessage::Diff { zxid: zxid(1, 9) });
+    assert_eq!(commit(&mut follower, 6), vec![]);
+    assert_eq!(commit(&mut follower, 7), vec![Effect(LearnerEffect::Connect(Sid(3)))]);
+    assert_eq!(commit(&mut follower, 8), vec![], "from the old connection");
+    assert!(follower.learner.pending.is_empty());
+
+    follower.learner.connected(ConfigVersion(0), Millis(2), &mut Vec::new());
+    let request = LearnerMessage::AckEpoch {
+        last_zxid: NO_HISTORY,
+        current_epoch: None,
+    };
+    assert_eq!(
+        follower.hear(LeaderMessage::leader_info(Epoch(2))),
+        vec![Effect(LearnerEffect::Send(request))]
+    );
+    follower.hear(LeaderMessage::Snap { zxid: zxid(1, 9) });
+    follower.learner.snapshot_loaded(zxid(1, 9), 0, Millis(2));
+    assert_eq!(commit(&mut follower, 10), vec![]);
+    assert_eq!(commit(&mut follower, 11), vec![]);
+    assert!(matches!(commit(&mut follower, 12)[..], [RoleOutput::Ended(_)]));
+}

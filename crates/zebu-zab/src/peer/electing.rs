@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::history::NO_HISTORY;
+use crate::learner::Backlog;
 
 impl Peer {
     /// Starts looking for a leader. Call this once every transaction in the log is durable and applied. `last_zxid` is
@@ -192,6 +193,7 @@ impl Peer {
                     is_observer: config.is_observer,
                 };
                 let mut learner = Learner::new(identity, leader, config.times, own, history, now);
+                learner.backlog = Backlog::new(self.backlog_bytes_max);
                 if self.is_untrusted {
                     learner.distrust_history();
                 }
