@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use zebu_member::{Member, Outside};
 use zebu_node::{Now, RestoreStep, Stopped};
-use zebu_proto::quorum::LearnerMessage;
+use zebu_proto::quorum::{LearnerMessage, PeerState};
 use zebu_proto::{Millis, Zxid};
 use zebu_store::{Sections, SnapshotDigest};
 use zebu_zab::LearnerId;
@@ -75,6 +75,8 @@ impl Driver for EnsembleDriver {
         let drain = &shared.clients.drain;
         drain.consult(|wish| self.member.watch_drains(&mut self.outside, wish));
         self.member.turn(&mut self.outside)?;
+        let is_looking = self.member.peer().state() == PeerState::Looking;
+        self.outside.election.set_looking(is_looking);
         let now = shared.clock.mono();
         // Now that the urgent work is done, send deferred transactions to observers. Deferring them delays no replies,
         // because it is done only for observers that have not forwarded a request recently.

@@ -13,9 +13,10 @@
 //! one outgoing frame and one new connection. Newer entries replace older ones, because only the latest vote matters.
 //! The listeners ([`listener`]) identify connecting servers and put their connections into the mailboxes.
 //!
-//! This differs from Java ZooKeeper in two ways. First, a lost connection is reopened immediately rather than on the
+//! This differs from Java ZooKeeper in three ways. First, a lost connection is reopened immediately rather than on the
 //! next vote, which reveals sooner whether the other server is still running. Second, there are limits on the number of
-//! unidentified connections and on the number of connected non-members.
+//! unidentified connections and on the number of connected non-members. Third, a peer that stays silent during an
+//! election is dialled again ([`redial`]).
 //!
 //! Source: `QuorumCnxManager`.
 
@@ -24,6 +25,7 @@ mod listener;
 mod mailbox;
 mod peer;
 mod probe;
+mod redial;
 mod state;
 
 #[cfg(test)]
@@ -62,6 +64,7 @@ const LOOK_UP: Duration = Duration::from_secs(12);
 /// A server's election port. It stays open until stopped or dropped.
 pub(crate) struct ElectionPort {
     inner: Arc<Inner>,
+    is_looking: bool,
 }
 
 impl ElectionPort {
@@ -117,12 +120,16 @@ impl ElectionPort {
                 open: Vec::new(),
             }),
             events,
+            election: Mutex::new(None),
             faults: KnownFaults::default(),
             stop,
             config,
         });
         inner.listen(&mut inner.own.lock(), listeners)?;
-        let port = Self { inner };
+        let port = Self {
+            inner,
+            is_looking: false,
+        };
         port.set_others(port.inner.config.others.clone());
         Ok(port)
     }
@@ -185,6 +192,19 @@ impl ElectionPort {
             None => {
                 tracing::debug!(target: LOG_TARGET, sid = %to, "no such server in the configuration; a notification is dropped")
             }
+        }
+    }
+
+    /// Sets whether this server looks for a leader. Only then does it expect answers to its frames.
+    pub(crate) fn set_looking(&mut self, is_looking: bool) {
+        if std::mem::replace(&mut self.is_looking, is_looking) != is_looking {
+            *self.inner.election.lock() = is_looking.then(tokio::time::Instant::now);
+            self.inner
+                .peers
+                .lock()
+                .mailboxes
+                .values()
+                .for_each(|mailbox| mailbox.wake());
         }
     }
 

@@ -17,6 +17,7 @@ use zebu_proto::quorum::{ElectionMessage, HostPort};
 
 use super::link::Link;
 use super::mailbox::{Arrival, Mailbox};
+use super::redial::Redial;
 use super::state::{Inner, PanicGuard};
 use crate::state::links::election_event::{ElectionEvent, Received};
 
@@ -76,205 +77,13 @@ impl Inner {
     }
 }
 
-/// The task that handles one peer.
-pub(super) struct PeerTask {
+/// Opens connections to one peer.
+struct Dialler {
     port: Arc<Inner>,
     sid: Sid,
-    mailbox: Arc<Mailbox>,
-    /// The last frame sent. It is resent on every new connection, in case it was lost.
-    last: Option<Vec<u8>>,
-    unhandled: Arc<Semaphore>,
-    /// Whether the peer was last reported as reachable; `None` before the first report.
-    is_reachable: Option<bool>,
-    /// Addresses to connect back to, as requested by a peer with a lower server id. `None` if there is no such request.
-    call_back: Option<Vec<HostPort>>,
-    /// Deadline for a peer with a larger server id to connect back to this server. `None` if no such connection is
-    /// expected.
-    is_called_until: Option<Instant>,
-    /// End of the grace period in which this server waits for a peer with a larger server id to reconnect. Waiting
-    /// keeps the two servers from connecting to each other at the same time (see [`CALL_BACK_GRACE`]).
-    is_calling_back_until: Option<Instant>,
-    /// When the latest connection attempt started.
-    dialled_at: Option<Instant>,
-    /// When the next connection attempt is due. An event such as a new vote may trigger it sooner.
-    retry_at: Instant,
-    /// Number of consecutive failed connection attempts. This includes connections that closed within a second without
-    /// delivering an election message (see [`WORTHWHILE`]).
-    failures: u32,
-    /// When the last working connection to the peer was lost; initially, the task's start time. If the peer stays
-    /// unreachable for too long, a warning is logged and this field is cleared so that the warning is not repeated.
-    away_since: Option<Instant>,
 }
 
-/// What a peer's task does next.
-enum Step {
-    /// Wait until there is a reason to connect.
-    Rest,
-    Dial,
-    /// Use this connection.
-    Serve(Box<Link>),
-    /// Remove the peer.
-    End,
-}
-
-/// Why a connection ended.
-enum Ended {
-    /// A new arrival replaces the connection.
-    Arrival(Arrival),
-    /// The connection failed or was closed by the peer.
-    Gone(std::io::Error),
-    /// The peer sent malformed data.
-    Garbled(String),
-}
-
-impl PeerTask {
-    pub(super) fn new(port: Arc<Inner>, sid: Sid, mailbox: Arc<Mailbox>) -> Self {
-        Self {
-            port,
-            sid,
-            mailbox,
-            last: None,
-            unhandled: Arc::new(Semaphore::new(UNHANDLED_MAX)),
-            is_reachable: None,
-            call_back: None,
-            is_called_until: None,
-            is_calling_back_until: None,
-            dialled_at: None,
-            retry_at: Instant::now(),
-            failures: 0,
-            away_since: Some(Instant::now()),
-        }
-    }
-
-    /// Runs until the port stops or, if the peer is not an ensemble member, until the peer disconnects.
-    pub(super) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
-        let _guard = PanicGuard(self.port.clone());
-        tokio::select! {
-            () = self.live() => {}
-            _ = stopping.wait_for(|stops| *stops) => {}
-        }
-    }
-
-    async fn live(&mut self) {
-        let mut step = Step::Rest;
-        loop {
-            step = match step {
-                Step::Rest => self.rest().await,
-                Step::Dial => self.dial().await,
-                Step::Serve(link) => self.serve(link).await,
-                Step::End => return,
-            };
-        }
-    }
-
-    fn is_larger(&self) -> bool {
-        self.sid > self.port.config.sid
-    }
-
-    /// Returns whether the peer is outside the ensemble. This server connects to such a peer only when the peer asks it
-    /// to.
-    fn is_stranger(&self) -> bool {
-        self.port.configured_addresses(self.sid).is_empty()
-    }
-
-    async fn rest(&mut self) -> Step {
-        loop {
-            match self.mailbox.take_arrival() {
-                Some(Arrival::Connection(link)) => return Step::Serve(link),
-                Some(Arrival::CallBack(addresses)) => self.call_back = Some(addresses),
-                None => {}
-            }
-            if self.is_stranger() && self.call_back.is_none() {
-                if self.port.retire(self.sid) {
-                    return Step::End;
-                }
-                continue;
-            }
-            let dial_at = self.dial_at();
-            tokio::select! {
-                () = self.mailbox.changed() => {}
-                () = tokio::time::sleep_until(dial_at.unwrap_or(self.retry_at)), if dial_at.is_some() => {
-                    return Step::Dial;
-                }
-            }
-        }
-    }
-
-    /// Returns the time of the next attempt to connect to the peer, or `None` if there is no reason to connect.
-    fn dial_at(&self) -> Option<Instant> {
-        let soonest = self.dialled_at.map_or_else(Instant::now, |at| at + DIAL_INTERVAL_MIN);
-        if self.call_back.is_some() {
-            Some(soonest)
-        } else if self.is_called_until.is_some() {
-            self.is_called_until
-        } else if self.mailbox.has_new_frame() {
-            Some(soonest.min(self.retry_at))
-        } else {
-            self.has_message_to_send().then_some(self.retry_at)
-        }
-    }
-
-    fn has_message_to_send(&self) -> bool {
-        self.last.is_some() || self.mailbox.has_frame()
-    }
-
-    async fn dial(&mut self) -> Step {
-        if self.is_called_until.take().is_some() {
-            let message = format!("the server was contacted but did not call back within {CALL_BACK_TIMEOUT:?}");
-            self.fail(&message);
-        }
-        self.mailbox.begin_attempt();
-        self.dialled_at = Some(Instant::now());
-        let addresses = self.addresses();
-        let connected = tokio::select! {
-            biased;
-            link = self.mailbox.connection() => return Step::Serve(link),
-            connected = self.connect(&addresses) => connected,
-        };
-        let greeted = match connected {
-            Ok(dialled) => {
-                // The peer is running, and may be reconnecting to us right now. Our initial message would make it drop
-                // the connection it is opening, so first wait briefly to see whether that connection arrives.
-                if let Some(until) = self.is_calling_back_until.take() {
-                    tokio::select! {
-                        biased;
-                        link = self.mailbox.connection() => return Step::Serve(link),
-                        () = tokio::time::sleep_until(until) => {}
-                    }
-                }
-                tokio::select! {
-                    biased;
-                    link = self.mailbox.connection() => return Step::Serve(link),
-                    greeted = self.greet(dialled) => greeted,
-                }
-            }
-            Err(error) => Err(error),
-        };
-        match greeted {
-            Ok(link) if self.is_larger() => {
-                let until = Instant::now() + CALL_BACK_TIMEOUT;
-                let finished = tokio::select! {
-                    biased;
-                    link = self.mailbox.connection() => return Step::Serve(link),
-                    finished = link.finish() => finished,
-                };
-                match finished {
-                    Ok(()) => self.is_called_until = Some(until),
-                    Err(error) => self.retry_after(&error.to_string()),
-                }
-                Step::Rest
-            }
-            Ok(link) => {
-                self.mailbox.drop_call_back();
-                Step::Serve(link)
-            }
-            Err(error) => {
-                self.retry_after(&error);
-                Step::Rest
-            }
-        }
-    }
-
+impl Dialler {
     /// Connects to one of the peer's addresses. Starts again if the peer calls from a new address meanwhile, because
     /// its old one may stay silent until the timeout.
     async fn connect(&self, places: &[HostPort]) -> Result<Dialled, String> {
@@ -341,6 +150,229 @@ impl PeerTask {
         let authenticated = port.config.protection.authenticate(&mut transport, &mut received, host);
         authenticated.await.map_err(|error| format!("{address}: {error}"))?;
         Ok(Box::new(Link::new(transport, address, received)))
+    }
+
+    /// Dials a peer whose connection is silent. Returns the connection that replaces the silent one. A larger peer is only
+    /// asked to call back. A failure changes nothing, because the peer may just be slow or paused.
+    async fn dial_again(self) -> Option<Box<Link>> {
+        let sid = self.sid;
+        tracing::debug!(target: LOG_TARGET, %sid, "a server is silent during the election; dialling it again");
+        let dialled = self.connect(&self.port.configured_addresses(sid)).await.ok()?;
+        let link = self.greet(dialled).await.ok()?;
+        if sid < self.port.config.sid {
+            return Some(link);
+        }
+        let _ = link.finish().await;
+        None
+    }
+}
+
+/// The task that handles one peer.
+pub(super) struct PeerTask {
+    port: Arc<Inner>,
+    sid: Sid,
+    mailbox: Arc<Mailbox>,
+    /// The last frame sent. It is resent on every new connection, in case it was lost.
+    last: Option<Vec<u8>>,
+    unhandled: Arc<Semaphore>,
+    redial: Redial,
+    /// Whether the peer was last reported as reachable; `None` before the first report.
+    is_reachable: Option<bool>,
+    /// Addresses to connect back to, as requested by a peer with a lower server id. `None` if there is no such request.
+    call_back: Option<Vec<HostPort>>,
+    /// Deadline for a peer with a larger server id to connect back to this server. `None` if no such connection is
+    /// expected.
+    is_called_until: Option<Instant>,
+    /// End of the grace period in which this server waits for a peer with a larger server id to reconnect. Waiting
+    /// keeps the two servers from connecting to each other at the same time (see [`CALL_BACK_GRACE`]).
+    is_calling_back_until: Option<Instant>,
+    /// When the latest connection attempt started.
+    dialled_at: Option<Instant>,
+    /// When the next connection attempt is due. An event such as a new vote may trigger it sooner.
+    retry_at: Instant,
+    /// Number of consecutive failed connection attempts. This includes connections that closed within a second without
+    /// delivering an election message (see [`WORTHWHILE`]).
+    failures: u32,
+    /// When the last working connection to the peer was lost; initially, the task's start time. If the peer stays
+    /// unreachable for too long, a warning is logged and this field is cleared so that the warning is not repeated.
+    away_since: Option<Instant>,
+}
+
+/// What a peer's task does next.
+enum Step {
+    /// Wait until there is a reason to connect.
+    Rest,
+    Dial,
+    /// Use this connection.
+    Serve(Box<Link>),
+    /// Remove the peer.
+    End,
+}
+
+/// Why a connection ended.
+enum Ended {
+    /// A new arrival replaces the connection.
+    Arrival(Arrival),
+    /// The connection failed or was closed by the peer.
+    Gone(std::io::Error),
+    /// The peer sent malformed data.
+    Garbled(String),
+}
+
+impl PeerTask {
+    pub(super) fn new(port: Arc<Inner>, sid: Sid, mailbox: Arc<Mailbox>) -> Self {
+        Self {
+            redial: Redial::new(sid > port.config.sid),
+            port,
+            sid,
+            mailbox,
+            last: None,
+            unhandled: Arc::new(Semaphore::new(UNHANDLED_MAX)),
+            is_reachable: None,
+            call_back: None,
+            is_called_until: None,
+            is_calling_back_until: None,
+            dialled_at: None,
+            retry_at: Instant::now(),
+            failures: 0,
+            away_since: Some(Instant::now()),
+        }
+    }
+
+    /// Runs until the port stops or, if the peer is not an ensemble member, until the peer disconnects.
+    pub(super) async fn run(mut self, mut stopping: watch::Receiver<bool>) {
+        let _guard = PanicGuard(self.port.clone());
+        tokio::select! {
+            () = self.live() => {}
+            _ = stopping.wait_for(|stops| *stops) => {}
+        }
+    }
+
+    async fn live(&mut self) {
+        let mut step = Step::Rest;
+        loop {
+            step = match step {
+                Step::Rest => self.rest().await,
+                Step::Dial => self.dial().await,
+                Step::Serve(link) => self.serve(link).await,
+                Step::End => return,
+            };
+        }
+    }
+
+    fn dialler(&self) -> Dialler {
+        Dialler {
+            port: self.port.clone(),
+            sid: self.sid,
+        }
+    }
+
+    fn is_larger(&self) -> bool {
+        self.sid > self.port.config.sid
+    }
+
+    /// Returns whether the peer is outside the ensemble. This server connects to such a peer only when the peer asks it
+    /// to.
+    fn is_stranger(&self) -> bool {
+        self.port.configured_addresses(self.sid).is_empty()
+    }
+
+    async fn rest(&mut self) -> Step {
+        loop {
+            match self.mailbox.take_arrival() {
+                Some(Arrival::Connection(link)) => return Step::Serve(link),
+                Some(Arrival::CallBack(addresses)) => self.call_back = Some(addresses),
+                None => {}
+            }
+            if self.is_stranger() && self.call_back.is_none() {
+                if self.port.retire(self.sid) {
+                    return Step::End;
+                }
+                continue;
+            }
+            let dial_at = self.dial_at();
+            tokio::select! {
+                () = self.mailbox.changed() => {}
+                () = tokio::time::sleep_until(dial_at.unwrap_or(self.retry_at)), if dial_at.is_some() => {
+                    return Step::Dial;
+                }
+            }
+        }
+    }
+
+    /// Returns the time of the next attempt to connect to the peer, or `None` if there is no reason to connect.
+    fn dial_at(&self) -> Option<Instant> {
+        let soonest = self.dialled_at.map_or_else(Instant::now, |at| at + DIAL_INTERVAL_MIN);
+        if self.call_back.is_some() {
+            Some(soonest)
+        } else if self.is_called_until.is_some() {
+            self.is_called_until
+        } else if self.mailbox.has_new_frame() {
+            Some(soonest.min(self.retry_at))
+        } else {
+            self.has_message_to_send().then_some(self.retry_at)
+        }
+    }
+
+    fn has_message_to_send(&self) -> bool {
+        self.last.is_some() || self.mailbox.has_frame()
+    }
+
+    async fn dial(&mut self) -> Step {
+        if self.is_called_until.take().is_some() {
+            let message = format!("the server was contacted but did not call back within {CALL_BACK_TIMEOUT:?}");
+            self.fail(&message);
+        }
+        self.mailbox.begin_attempt();
+        self.dialled_at = Some(Instant::now());
+        let (addresses, dialler) = (self.addresses(), self.dialler());
+        let connected = tokio::select! {
+            biased;
+            link = self.mailbox.connection() => return Step::Serve(link),
+            connected = dialler.connect(&addresses) => connected,
+        };
+        let greeted = match connected {
+            Ok(dialled) => {
+                // The peer is running, and may be reconnecting to us right now. Our initial message would make it drop
+                // the connection it is opening, so first wait briefly to see whether that connection arrives.
+                if let Some(until) = self.is_calling_back_until.take() {
+                    tokio::select! {
+                        biased;
+                        link = self.mailbox.connection() => return Step::Serve(link),
+                        () = tokio::time::sleep_until(until) => {}
+                    }
+                }
+                tokio::select! {
+                    biased;
+                    link = self.mailbox.connection() => return Step::Serve(link),
+                    greeted = dialler.greet(dialled) => greeted,
+                }
+            }
+            Err(error) => Err(error),
+        };
+        match greeted {
+            Ok(link) if self.is_larger() => {
+                let until = Instant::now() + CALL_BACK_TIMEOUT;
+                let finished = tokio::select! {
+                    biased;
+                    link = self.mailbox.connection() => return Step::Serve(link),
+                    finished = link.finish() => finished,
+                };
+                match finished {
+                    Ok(()) => self.is_called_until = Some(until),
+                    Err(error) => self.retry_after(&error.to_string()),
+                }
+                Step::Rest
+            }
+            Ok(link) => {
+                self.mailbox.drop_call_back();
+                Step::Serve(link)
+            }
+            Err(error) => {
+                self.retry_after(&error);
+                Step::Rest
+            }
+        }
     }
 
     fn retry_after(&mut self, error: &str) {
@@ -410,10 +442,12 @@ impl PeerTask {
             tracing::info!(target: LOG_TARGET, sid = %self.sid, peer = %link.address, "a server is connected on the election port");
         }
         self.report(true);
+        self.redial.heard();
         if !self.mailbox.has_frame()
             && let Some(last) = &self.last
         {
             link.begin(last.clone());
+            self.redial.sent(Instant::now());
         }
         let since = Instant::now();
         let mut is_worthwhile = false;
@@ -464,6 +498,8 @@ impl PeerTask {
     /// Sends and receives frames until the connection ends.
     async fn exchange(&mut self, link: &mut Link, is_worthwhile: &mut bool) -> Ended {
         let mut malformed = 0;
+        // The old connection stays in use until a new one exists.
+        let mut dialling = None;
         loop {
             if let Some(arrival) = self.mailbox.take_arrival() {
                 return Ended::Arrival(arrival);
@@ -473,12 +509,29 @@ impl PeerTask {
             {
                 self.last = Some(frame.clone());
                 link.begin(frame);
+                self.redial.sent(Instant::now());
             }
             let has_room = match self.take_notifications(link, &mut malformed, is_worthwhile) {
                 Ok(has_room) => has_room,
                 Err(error) => return Ended::Garbled(error),
             };
+            // Without room, this server does not read, so the silence is not the peer's.
+            let may_dial = has_room && dialling.is_none() && !self.is_stranger();
+            let (election, now) = (self.port.election.lock().filter(|_| may_dial), Instant::now());
+            if self.redial.begin(election, now) {
+                self.doubt_addresses(now);
+                dialling = Some(Box::pin(self.dialler().dial_again()));
+            }
+            let (dial_at, is_dialling) = (self.redial.deadline(election), dialling.is_some());
             let moved = tokio::select! {
+                () = tokio::time::sleep_until(dial_at.unwrap_or(now)), if dial_at.is_some() => Ok(()),
+                new = async { dialling.as_mut()?.await }, if is_dialling => {
+                    if let Some(new) = new {
+                        return Ended::Arrival(Arrival::Connection(new));
+                    }
+                    dialling = None;
+                    Ok(())
+                }
                 moved = link.progress(has_room) => moved,
                 () = self.mailbox.changed() => Ok(()),
                 _room = self.unhandled.acquire(), if !has_room => Ok(()),
@@ -492,7 +545,7 @@ impl PeerTask {
     /// Passes the received election messages to the node thread, stopping once [`UNHANDLED_MAX`] of them are waiting to
     /// be handled. Returns whether more messages can be accepted.
     fn take_notifications(
-        &self,
+        &mut self,
         link: &mut Link,
         malformed: &mut u32,
         is_worthwhile: &mut bool,
@@ -504,6 +557,7 @@ impl PeerTask {
                 Some(Ok(received)) => {
                     *malformed = 0;
                     *is_worthwhile = true;
+                    self.redial.heard();
                     let from = self.sid;
                     self.port.emit(ElectionEvent::Notified { from, received });
                 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use zebu_link::dial::SocketOptions;
 use zebu_link::known_faults::KnownFaults;
 use zebu_link::names::Names;
@@ -69,6 +70,8 @@ pub(super) struct Inner {
     pub(super) peers: Mutex<Peers>,
     pub(super) own: Mutex<Own>,
     pub(super) events: EventSink,
+    /// When this server began the election that is in progress.
+    pub(super) election: Mutex<Option<Instant>>,
     /// Recently logged errors caused by programs that connected to this port. Each error is logged at most once per
     /// hour.
     pub(super) faults: KnownFaults,

@@ -18,6 +18,7 @@ use crate::state::links::election_event::ElectionEvent;
 
 mod moving;
 mod sasl;
+mod silence;
 mod stale_names;
 
 /// Timeout for every wait. Only a failing test reaches it.
