@@ -13,6 +13,7 @@ const TXN_BYTES: usize = 128;
 pub(crate) struct Backlog {
     bytes: usize,
     bytes_max: usize,
+    was_dropped: bool,
 }
 
 /// How a learner continues after a commit.
@@ -27,7 +28,16 @@ pub(super) enum Course {
 
 impl Backlog {
     pub(crate) const fn new(bytes_max: usize) -> Self {
-        Self { bytes: 0, bytes_max }
+        Self {
+            bytes: 0,
+            bytes_max,
+            was_dropped: false,
+        }
+    }
+
+    /// Returns whether the learner has asked for the tree because the leader's log was too long.
+    pub(crate) const fn was_dropped(&self) -> bool {
+        self.was_dropped
     }
 
     /// Counts a committed transaction. `may_ask_for_tree` is false once the learner has received a tree or begun to log.
@@ -35,7 +45,7 @@ impl Backlog {
     pub(super) const fn add(&mut self, txn_bytes: usize, may_ask_for_tree: bool) -> Course {
         self.bytes = self.bytes.saturating_add(txn_bytes + TXN_BYTES);
         if may_ask_for_tree && self.bytes > self.bytes_max {
-            self.bytes = 0;
+            (self.bytes, self.was_dropped) = (0, true);
             Course::AskForTree
         } else if self.bytes > self.bytes_max.saturating_mul(2) {
             Course::Leave

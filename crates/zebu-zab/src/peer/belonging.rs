@@ -520,12 +520,18 @@ impl Peer {
                     committed: belonging.committed,
                     history: self.repair.remains().unwrap_or(learner.history()),
                 };
+                // A leader that sends the tree does not testify from its log again. Its earlier proof stands, or the old
+                // files would be kept for nothing.
+                let is_proven = learner.backlog.was_dropped()
+                    && *epoch == self.own.accepted_epoch
+                    && belonging.leaders == (testimony.map(|testimony| testimony.identity), Verdict::Contained);
                 let verdict = match testimony.map(|testimony| own.judge(*epoch, &testimony)) {
                     // A server that has lost its data takes the whole tree of any leader.
                     Some(_) if self.is_untrusted && self.repair.remains().is_none() => Verdict::Unknown,
                     Some(Verdict::Foreign(_)) if !belonging.applies(IdentityRule::RefuseOtherHistory) => {
                         Verdict::Unknown
                     }
+                    Some(Verdict::Unknown | Verdict::Doubtful) if is_proven => Verdict::Contained,
                     verdict => verdict.unwrap_or(Verdict::Unknown),
                 };
                 belonging.leaders = (testimony.map(|testimony| testimony.identity), verdict);
