@@ -112,7 +112,7 @@ pub struct Learner {
     own: OwnHistory,
     epoch: Epoch,
     stage: Stage,
-    received_at: Millis,
+    pub(crate) received_at: Millis,
     pub(crate) history: RecentHistory,
     /// Whether the tree came from the leader and is not on disk yet.
     is_snapshot_pending: bool,

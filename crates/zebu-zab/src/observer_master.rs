@@ -187,6 +187,17 @@ impl ObserverMaster {
         }
     }
 
+    /// See [`crate::Peer::other_works`].
+    pub(crate) fn observer_works(&mut self, id: LearnerId, now: Millis) {
+        if self
+            .observers
+            .get(&id)
+            .is_some_and(|observer| observer.stage == Stage::Synced)
+        {
+            self.set_stage(id, Stage::Synced, now);
+        }
+    }
+
     /// Handles a message from an observer.
     pub(crate) fn receive(
         &mut self,

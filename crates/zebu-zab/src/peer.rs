@@ -539,6 +539,17 @@ impl Peer {
         }
     }
 
+    /// Reports a sign of life from a learner, or with `None` from the leader, that may be too busy for pings and
+    /// acknowledgements. This postpones the end of `syncLimit`, and confirms nothing.
+    pub fn other_works(&mut self, learner: Option<LearnerId>, now: Millis) {
+        match (&mut self.role, learner) {
+            (Role::Leading(leader), Some(id)) => leader.learner_works(id, now),
+            (Role::Learning(_, observers), Some(id)) => observers.observer_works(id, now),
+            (Role::Learning(learner, _), None) if learner.established().is_some() => learner.received_at = now,
+            _ => {}
+        }
+    }
+
     /// Reports the learners that have been silent for longer than they have agreed to. A leader that has no quorum
     /// without them steps down.
     pub fn learners_are_silent(&mut self, silent: &[LearnerId]) {

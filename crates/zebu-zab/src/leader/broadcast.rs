@@ -24,6 +24,18 @@ enum Recipient {
 }
 
 impl Leader {
+    /// Starts a learner's `syncLimit` again if it has sent only signs of life for half of that time. A learner that answers
+    /// pings is not busy, so it gets no more time for its acknowledgements: its disk may hang.
+    pub(crate) fn learner_works(&mut self, id: LearnerId, now: Millis) {
+        let sync_ms = self.times.sync_ms();
+        if let Some(learner) = self.learners.get_mut(&id)
+            && learner.is_synced()
+            && learner.deadline < now.plus(sync_ms / 2)
+        {
+            learner.serves_from(now, sync_ms);
+        }
+    }
+
     /// Handles a message from a learner.
     pub(crate) fn receive(&mut self, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis, out: &mut Effects) {
         let (init_ms, sync_ms) = (self.times.init_ms(), self.times.sync_ms());

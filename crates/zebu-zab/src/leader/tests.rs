@@ -1,5 +1,6 @@
 //! Tests the leader one event at a time, checking the messages that it sends and the actions that it requests.
 
+mod busy;
 mod oracle;
 mod reconfiguration;
 
