@@ -370,6 +370,11 @@ impl<O: Outside> Member<O> {
         self.ask_peer(out, |peer, now, effects| peer.log_read(id, part, now, effects))
     }
 
+    /// Reports a beat without a time from a learner, or with `None` from the leader. See [`Peer::other_works`].
+    pub fn other_works(&mut self, learner: Option<LearnerId>, now: Millis) {
+        self.peer.other_works(learner, now);
+    }
+
     // Election port events.
 
     /// Handles an election notification from another server.
