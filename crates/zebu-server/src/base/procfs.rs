@@ -181,6 +181,13 @@ pub(crate) fn tasks() -> Vec<Task> {
     tasks
 }
 
+/// Returns whether a thread of this process uses a processor or waits for one.
+pub(crate) fn is_runnable(tid: u64) -> bool {
+    let stat = fs::read_to_string(format!("/proc/self/task/{tid}/stat")).unwrap_or_default();
+    stat.rsplit_once(") ")
+        .is_some_and(|(_, fields)| fields.starts_with('R'))
+}
+
 /// Parses a thread's `stat` file. The name is in parentheses and may contain any character. Source: proc_pid_stat(5).
 fn parse_stat(stat: &str) -> Option<Task> {
     let (head, rest) = stat.rsplit_once(')')?;

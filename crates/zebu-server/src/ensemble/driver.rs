@@ -16,6 +16,7 @@ use crate::base::exit::{ExitCode, Fatal};
 use crate::node::host::ServerHost;
 use crate::node::node_thread::Driver;
 use crate::state::events::{NodeEvent, ServerNode};
+use crate::state::links::busy::{Other, send_sign_of_life};
 use crate::state::links::election_event::ElectionEvent;
 use crate::state::links::events::{PeerEvent, ReceivedTree};
 use crate::state::links::link::Link;
@@ -70,6 +71,7 @@ impl Driver for EnsembleDriver {
     }
 
     fn turn(&mut self) -> Result<(), Stopped> {
+        self.take_signs_of_life();
         let due = self.timers_deadline();
         let shared = self.outside.host.shared.clone();
         let drain = &shared.clients.drain;
@@ -123,6 +125,26 @@ impl EnsembleDriver {
         journal.map_or(deadline, |journal| journal.min(deadline))
     }
 
+    /// Keeps `syncLimit` from ending the links to busy servers. The signs do not pass through the queue of events, so those
+    /// that have arrived during a long step count before the timeouts of that step.
+    fn take_signs_of_life(&mut self) {
+        let (links, clock) = (&self.outside.links, &self.outside.host.shared.clock);
+        for (id, link) in links.learners.iter() {
+            if link.beats.take_sign_of_life() {
+                self.member.other_works(Some(id), clock.mono());
+            }
+        }
+        if let Some(link) = links.leader.as_ref().filter(|link| link.beats.take_sign_of_life()) {
+            // A busy leader sends no pings to answer, and would find this server silent after its work.
+            send_sign_of_life(link, Other::Leader);
+            // A busy leader does not notice the loss of its quorum. An observer without beats has no leases, so it relies
+            // on this server leaving such a leader after `syncLimit`.
+            if links.learners.iter().all(|(_, link)| link.beats.limit_ms().is_some()) {
+                self.member.other_works(None, clock.mono());
+            }
+        }
+    }
+
     fn handle_peer(&mut self, event: PeerEvent) -> Result<(), Stopped> {
         let (member, out) = (&mut self.member, &mut self.outside);
         match event {
@@ -163,6 +185,7 @@ impl EnsembleDriver {
             PeerEvent::LogRead { id, part } => member.log_read(out, id, part)?,
             PeerEvent::LeaderConnected { connection, sid, link } => {
                 if member.is_connection(connection) {
+                    out.host.shared.ensemble.busy.add(&link, Other::Leader);
                     out.links.leader = Some(link);
                     out.host.shared.ensemble.leader_stats.set_master(sid);
                 }
@@ -262,6 +285,7 @@ fn learner_synced(outside: &mut ServerOutside, id: LearnerId) {
     let Some(link) = outside.links.learners.get(id) else {
         return;
     };
+    outside.host.shared.ensemble.busy.add(link, Other::Learner);
     link.measure(link.sid().and_then(|sid| stats.learner_queues.of(sid)));
     tracing::info!(target: LOG_TARGET, sid = link.sid(), peer = %link.peer, "a learner is in sync with this server");
 }

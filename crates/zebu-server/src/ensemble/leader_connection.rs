@@ -23,7 +23,7 @@ use zebu_proto::{Sid, Zxid};
 use zebu_store::SnapshotWriter;
 use zebu_tree::Loader;
 
-use super::quorum_port::{consume, invalid, is_closed};
+use super::quorum_port::{consume, invalid, is_closed, send_queued};
 use crate::base::activity::{self, Activity};
 use crate::base::clock;
 use crate::state::events::NodeEvent;
@@ -217,7 +217,7 @@ impl Task {
         });
         let ended = tokio::select! {
             ended = self.read(&mut reading, &received, &link) => ended,
-            ended = link.run(writing, &self.shared.replica) => ended,
+            ended = send_queued(&self.shared, &link, writing) => ended,
             _ = closed.changed() => Ok(()),
         };
         link.give_up();
@@ -241,10 +241,14 @@ impl Task {
                 let before = buffer.len();
                 let refusal = |error| too_long(&error, bytes_max).unwrap_or_else(|| invalid(error));
                 while let Some((packet, used)) = QuorumPacket::decode(&buffer, bytes_max).map_err(refusal)? {
+                    let _working =
+                        (used > READ_BYTES).then(|| self.shared.ensemble.busy.decoding(self.shared.clock.mono()));
                     let message = decode_leaders(&packet, &mut arena).map_err(invalid)?;
                     consume(&mut buffer, used);
-                    if let LeaderMessage::Snap { zxid } = &message {
-                        tree_at = Some(*zxid);
+                    match &message {
+                        LeaderMessage::Snap { zxid } => tree_at = Some(*zxid),
+                        LeaderMessage::Ping { zxid } => link.beats.received(*zxid),
+                        _ => {}
                     }
                     messages.push(message);
                     if tree_at.is_some() {

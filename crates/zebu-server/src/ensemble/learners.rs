@@ -356,6 +356,9 @@ impl Learner {
     fn send_own(&mut self, broadcasts: &mut Broadcasts, message: &LeaderMessage<Bytes>) {
         self.hand_over(broadcasts);
         self.news = News::Other;
+        if let LeaderMessage::Ping { zxid } = message {
+            self.link.beats.sending(*zxid);
+        }
         if !self.link.send(|out| message.encode(out)) {
             self.abandon();
         }

@@ -389,9 +389,11 @@ impl Outside for ServerOutside {
     }
 
     fn send_to_leader(&mut self, message: &LearnerMessage<Bytes>) {
-        if let Some(link) = &self.links.leader
-            && !link.send(|out| message.encode(out))
-        {
+        let Some(link) = &self.links.leader else { return };
+        if let LearnerMessage::Ping { zxid, .. } = message {
+            link.beats.sending(*zxid);
+        }
+        if !link.send(|out| message.encode(out)) {
             tracing::warn!(target: LOG_TARGET, peer = %link.peer, "closed the connection to the leader: too much unsent data is queued");
             link.close();
         }

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
 use parking_lot::Mutex;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, WriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, watch};
@@ -330,7 +330,7 @@ impl Learner {
         let mut received = BytesMut::with_capacity(READ_BYTES);
         received.extend_from_slice(already_received);
         let sending = async {
-            match link.run(writing, &self.caller.listener.shared.replica).await {
+            match send_queued(&self.caller.listener.shared, link, writing).await {
                 // Keep reading until the learner closes its end. If the socket were closed with unread data, the kernel
                 // would reset the connection, and the learner could lose the last packets.
                 Ok(()) => std::future::pending().await,
@@ -466,6 +466,7 @@ impl Learner {
                         *before = *zxid;
                         continue;
                     }
+                    (LearnerMessage::Ping { zxid, .. }, _) => link.beats.received(*zxid),
                     (LearnerMessage::FollowerInfo { info, .. } | LearnerMessage::ObserverInfo { info, .. }, _) => {
                         // Record the learner's server id first, so that the id can be logged if its certificate is
                         // rejected.
@@ -503,6 +504,18 @@ impl Learner {
             }
         }
     }
+}
+
+/// Sends what is queued on a link until the connection is closed or fails.
+pub(super) async fn send_queued(
+    shared: &Arc<Shared>,
+    link: &Arc<Link>,
+    socket: WriteHalf<Transport>,
+) -> io::Result<()> {
+    let (shared, own) = (shared.clone(), link.clone());
+    link.writer
+        .run(async move { own.run(socket, &shared.replica).await })
+        .await
 }
 
 async fn read_more(socket: &mut (impl AsyncReadExt + Unpin), buffer: &mut BytesMut) -> io::Result<()> {

@@ -1,5 +1,8 @@
 //! Tests ensembles in which one server's node thread pauses for a while, as on a suspended machine.
 
+#[cfg(target_os = "linux")]
+mod busy;
+
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -60,6 +63,10 @@ struct Voters {
 
 impl Voters {
     fn start(count: i64) -> Self {
+        Self::start_with(count, |_| {})
+    }
+
+    fn start_with(count: i64, configure: impl Fn(&mut Config)) -> Self {
         let mut membership = QuorumConfig::default();
         for number in 1..=count {
             let line = format!("127.0.0.1:{}:{}", free_port().unwrap(), free_port().unwrap());
@@ -76,6 +83,7 @@ impl Voters {
             config.ensemble.sync_limit_ticks = NonZeroU32::new(5);
             // A closed connection shows that a role has ended.
             config.hold_clients_ms = Some(0);
+            configure(&mut config);
             servers.push(Server::start_on(disk.clone(), config).unwrap());
             disks.push(disk);
             dirs.push(dir);
@@ -244,5 +252,32 @@ fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
     until("mntr shows it", || {
         word(follower.client_address(), b"mntr").contains("zk_digest_mismatches_count\t1\n")
     });
+    voters.stop();
+}
+
+#[test]
+fn follower_with_a_client_gets_the_log_after_a_short_gap_and_the_tree_after_a_long_one() {
+    let voters = Voters::start_with(3, |config| {
+        config.ensemble.sync_limit_ticks = NonZeroU32::new(20);
+        config.ensemble.commit_log_count = 1;
+        (config.hold_clients_ms, config.silence_limit_ms) = (Some(60_000), Some(2000));
+    });
+    let leads = voters.leader();
+    let (leader, follower) = (&voters.servers[leads], &voters.servers[(leads + 1) % 3]);
+    let [mut writer, mut held] = [leader, follower].map(|server| Session::new(server.client_address(), 60_000));
+    let shows = |line| word(leader.client_address(), b"mntr").contains(line);
+    for (megabytes, is_kept) in [(5, true), (70, false)] {
+        until("the follower is in sync", || shows("zk_synced_followers\t2\n"));
+        let nap = stall(follower);
+        until("the follower is given up", || shows("zk_synced_followers\t1\n"));
+        for _ in 0..megabytes {
+            writer.must(&Op::set("/", vec![0; 1_000_000], -1)).unwrap();
+        }
+        drop(nap);
+        let last = |server: &Server| server.shared.replica.read().tree().last_zxid();
+        until("the follower has caught up", || last(follower) == last(leader));
+        let _ = held.try_send(&Op::Sync("/".into()));
+        assert_eq!(held.reply().is_some(), is_kept, "{megabytes}");
+    }
     voters.stop();
 }

@@ -77,7 +77,7 @@ pub(crate) fn run<D: Driver>(shared: &Arc<Shared>, driver: D) {
         has_failed: false,
     }));
     let watcher = watch_pauses(shared).inspect_err(|error| {
-        tracing::warn!(target: LOG_TARGET, %error, "pauses of this process will not be logged: a thread cannot be started");
+        tracing::warn!(target: LOG_TARGET, %error, "pauses of this process will not be logged, and long work may cause elections: a thread cannot be started");
     });
     sharpen_timeouts();
     let mut held = seat.lock();
@@ -178,6 +178,7 @@ impl<D: Driver> Shortcut for Mutex<Seat<D>> {
 fn handle_all(shared: &Shared, driver: &mut impl Driver, events: &mut Vec<NodeEvent>) -> Result<bool, Stopped> {
     let started = Instant::now();
     let now = shared.clock.now_at(started);
+    let _working = shared.ensemble.busy.step(now.mono);
     shared.notice_pause(now.mono);
     driver.host().replies.set_time(started);
     driver.host().times.begin(now);
@@ -250,14 +251,16 @@ fn finish(shared: &Shared, driver: &mut impl Driver) -> Result<(), Stopped> {
     Ok(())
 }
 
-/// Starts the thread that notices pauses of the process. It ends when the sender is dropped.
+/// Starts the thread that notices pauses of the process and long steps. It ends when the sender is dropped.
 fn watch_pauses(shared: &Arc<Shared>) -> io::Result<(Sender<()>, JoinHandle<()>)> {
     let (running, stopped) = channel();
     let own = shared.clone();
     let thread = guarded(shared, "zebu-pauses", move || {
         own.pauses.begin(own.clock.mono());
-        while stopped.recv_timeout(pauses::INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        let mut interval = pauses::INTERVAL;
+        while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
             own.notice_pause(own.clock.mono());
+            interval = own.ensemble.busy.watch(own.clock.mono(), pauses::INTERVAL);
         }
         own.pauses.end();
     })?;

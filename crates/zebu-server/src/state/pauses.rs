@@ -1,6 +1,6 @@
 //! Notices that the whole process has not run for a while.
 //!
-//! A thread that has work cannot tell a pause from work that takes long. So one thread does nothing but show that the
+//! A thread that has work cannot tell a pause from work that takes long. So one thread does little but show that the
 //! process runs. Other threads look at its signs before they judge a delay, so that the pause is logged before the
 //! warnings that it explains.
 

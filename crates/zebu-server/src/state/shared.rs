@@ -33,6 +33,7 @@ use crate::state::disk_room::DiskRoom;
 use crate::state::drain::Drain;
 use crate::state::events::{NodeEvent, NodeQueue};
 use crate::state::heartbeat::Heartbeat;
+use crate::state::links::busy::Busy;
 use crate::state::links::leader_stats::LeaderStats;
 use crate::state::links::setbacks::Setbacks;
 use crate::state::long_lists::LongLists;
@@ -173,6 +174,7 @@ pub(crate) struct EnsembleState {
     /// Ids of the servers that are connected to the election port.
     pub(crate) reachable: Mutex<BTreeSet<Sid>>,
     pub(crate) setbacks: Setbacks,
+    pub(crate) busy: Busy,
     /// Number of connections with a session that this server has closed while it had no leader.
     pub(crate) clients_lost: AtomicU64,
 }
@@ -319,6 +321,7 @@ impl Shared {
                 names: Arc::new(Names::default().on_thread_start(|| activity::begin(Activity::LookUpName))),
                 reachable: Mutex::default(),
                 setbacks: Setbacks::default(),
+                busy: Busy::new(&config),
                 clients_lost: AtomicU64::new(0),
             },
             storage: StorageState {

@@ -20,8 +20,10 @@ use zebu_store::{LogPart, LogPartReader, StoreError};
 use zebu_tree::snapshot::Capture;
 use zebu_zab::LogRead;
 
+use super::beats::Beats;
 use super::broadcast::Section;
 use super::packets::{Outgoing, Packets, Traffic};
+use super::writer::Writer;
 use crate::base::clock;
 use crate::state::applied::Applied;
 use crate::telemetry::stats::LearnerQueue;
@@ -58,6 +60,8 @@ pub(crate) struct Link {
     pub(crate) peer: SocketAddr,
     /// When the connection was opened.
     pub(crate) established: WallMillis,
+    pub(crate) beats: Beats,
+    pub(crate) writer: Writer,
     /// The learner's server id (sid), once it has been received.
     sid: OnceLock<Sid>,
     /// Set once the server has logged the message that this learner is in sync, so that the message appears only once.
@@ -259,6 +263,8 @@ impl Link {
         Ok(Arc::new(Self {
             peer,
             established: clock::wall(),
+            beats: Beats::default(),
+            writer: Writer::default(),
             sid: OnceLock::new(),
             is_reported: AtomicBool::new(false),
             queue: Mutex::new(queue),

@@ -5,10 +5,13 @@
 //! [`link::Link`], whose socket is a `Transport`. Packets for several links are encoded only once
 //! ([`broadcast`]).
 
+pub(crate) mod beats;
 pub(crate) mod broadcast;
+pub(crate) mod busy;
 pub(crate) mod election_event;
 pub(crate) mod events;
 pub(crate) mod leader_stats;
 pub(crate) mod link;
 pub(crate) mod packets;
 pub(crate) mod setbacks;
+pub(crate) mod writer;
