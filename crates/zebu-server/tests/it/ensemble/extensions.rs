@@ -34,23 +34,29 @@ fn every_member_answers_the_writes_of_local_sessions() {
 
 #[test]
 fn only_connections_that_were_offered_writes_end_under_a_leader_without_them() {
-    let mut members = Members::with_observers(2, 1, |config| {
+    let mut members = Members::with_observers(3, 1, |config| {
         config.keeper_enabled = true;
         config.hold_clients_ms = Some(30_000);
     });
     members.start_all();
     let leader = members.leader();
-    let [mut offered, mut plain] = [(); 2].map(|()| members.client(3, LONG_MS));
+    let [mut offered, mut plain] = [(); 2].map(|()| members.client(4, LONG_MS));
     assert_eq!(flags(&mut offered), WITH_WRITES);
     plant(&mut offered, ["/a", "/a/b", "/c"]);
     members.stop(leader);
+    let successor = members.leader();
     members.run(leader);
     members.leader();
     assert_eq!(codes(&mut offered, &remove_recursive("/a", 2)), [0]);
 
     members.configure(|config| config.keeper_enabled = false);
-    [1, 2].into_iter().for_each(|number| members.stop(number));
-    members.start_all();
+    // One voter restarts at a time, because no connection outlives the restart of a quorum.
+    for number in (1..=3).filter(|number| *number != successor) {
+        members.stop(number);
+        members.run(number);
+        members.leader();
+    }
+    members.stop(successor);
     members.leader();
     assert_eq!(offered.message(), None);
     assert_eq!(flags(&mut plain), READS_ONLY);

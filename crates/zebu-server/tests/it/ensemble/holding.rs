@@ -25,7 +25,7 @@ fn start(observers: usize) -> Members {
 
 /// Stops all voters but one, and waits until that one has no leader.
 fn leave_alone(members: &mut Members, number: usize) {
-    // The leader stops last. A short-lived successor that `number` never follows would cost its clients their next write.
+    // The leader stops last, so that it has no short-lived successor.
     let leader = members.leader();
     let mut others = Vec::from_iter((1..=3).filter(|other| *other != number));
     others.sort_by_key(|other| *other == leader);
@@ -70,16 +70,17 @@ fn clients_of_followers_and_observers_keep_their_logins_and_watches() {
 
 #[test]
 fn client_in_a_dialect_gets_its_replies_and_events_after_the_hold() {
-    let mut members = Members::start(3, |config| {
+    let mut members = Members::with_observers(4, 0, |config| {
         (config.hold_clients_ms, config.keeper_enabled) = (Some(30_000), true)
     });
-    let follower = members.follower();
+    members.start_four();
+    let follower = 3;
     drop(members.client(follower, LONG_MS));
     let mut client = ALL_OPTIONS.client(members.address(follower));
     client.ask(&Op::ExistsAndWatch("/new".into()));
-    leave_alone(&mut members, follower);
+    members.lose_quorum();
     let xids = client.send_together(&[Op::create("/new", b""), Op::Ping, Op::Exists("/new".into())]);
-    members.start_all();
+    members.run(1);
     assert_eq!(Event::of(&client.message().unwrap()).unwrap().unwrap().path, "/new");
     for xid in xids {
         assert_eq!(
@@ -91,7 +92,8 @@ fn client_in_a_dialect_gets_its_replies_and_events_after_the_hold() {
 
 #[test]
 fn requests_wait_without_an_answer_until_the_quorum_is_back() {
-    let mut members = start(0);
+    let mut members = Members::with_observers(4, 0, |config| config.hold_clients_ms = Some(30_000));
+    members.start_four();
     let leader = members.leader();
     let ops = [
         Op::Ping,
@@ -107,7 +109,7 @@ fn requests_wait_without_an_answer_until_the_quorum_is_back() {
     }
     let watched = (4 * asked.elapsed()).clamp(Duration::from_millis(100), Duration::from_secs(4));
     clients[0].must(&Op::delete("/new", -1)).unwrap();
-    leave_alone(&mut members, leader);
+    members.lose_quorum();
     for (client, op) in clients.iter_mut().zip(&ops) {
         client.send(op);
         let socket = client.socket();
@@ -119,7 +121,7 @@ fn requests_wait_without_an_answer_until_the_quorum_is_back() {
         );
         socket.set_read_timeout(patience).unwrap();
     }
-    members.start_all();
+    members.run(1);
     for client in &mut clients {
         assert_eq!(client.reply().unwrap().err, code::OK);
     }
@@ -127,25 +129,24 @@ fn requests_wait_without_an_answer_until_the_quorum_is_back() {
 
 #[test]
 fn skipped_request_is_answered_in_its_place_on_every_member_and_after_a_hold() {
-    let mut members = Members::with_observers(3, 1, |config| config.hold_clients_ms = Some(30_000));
-    members.start_all();
-    members.leader();
+    let mut members = Members::with_observers(4, 1, |config| config.hold_clients_ms = Some(30_000));
+    members.start_four();
     for number in members.all() {
         assert_order_holds(&mut members.client(number, LONG_MS), &format!("/{number}"));
     }
-    let follower = members.follower();
+    let follower = 3;
     let mut clients = [(); 2].map(|()| members.client(follower, LONG_MS));
     let large = Op::set("/", vec![0; 1 << 20], -1);
     let ops = [Op::create("/a", b""), large, Op::create("/a/b", b"")];
     // The first client's large request is under way when the quorum is lost.
     let frame = ops[1].frame(77);
     clients[0].socket().write_all(&frame[..frame.len() - 1]).unwrap();
-    leave_alone(&mut members, follower);
+    members.lose_quorum();
     clients[0].socket().write_all(&frame[frame.len() - 1..]).unwrap();
     let xids = thread::scope(|scope| {
         // A server that holds its clients does not read all that they send.
         let sender = scope.spawn(|| clients[1].send_together(&ops));
-        members.start_all();
+        members.run(1);
         sender.join().unwrap()
     });
     let mut next = |client: usize| clients[client].reply().map(|reply| (reply.xid, reply.err));
@@ -153,6 +154,18 @@ fn skipped_request_is_answered_in_its_place_on_every_member_and_after_a_hold() {
     for expected in xids.into_iter().zip([code::OK, BAD_ARGUMENTS, code::OK]) {
         assert_eq!(next(1), Some(expected));
     }
+}
+
+#[test]
+fn clients_are_disconnected_if_a_restarted_quorum_may_have_forgotten_a_move() {
+    let mut members = start(0);
+    let follower = members.follower();
+    let mut client = members.client(follower, LONG_MS);
+    leave_alone(&mut members, follower);
+    client.send(&Op::create("/late", b""));
+    members.start_all();
+    assert_eq!(client.reply(), None);
+    assert_eq!(exists(&mut members.client(follower, LONG_MS), "/late"), code::NO_NODE);
 }
 
 #[test]

@@ -5,7 +5,6 @@ use std::time::Duration;
 use zebu_server::Config;
 use zebu_testkit::client::{Answer, Event, Op};
 use zebu_testkit::ports::free_port;
-use zebu_testkit::wait::until;
 
 use super::members::Members;
 use super::{code, exists};
@@ -103,16 +102,15 @@ fn pipelined_reads_share_confirmations_and_keep_their_order() {
 
 #[test]
 fn read_waits_for_a_quorum_and_is_answered_on_the_same_connection() {
-    let mut members = start();
-    let follower = members.follower();
+    let mut members = Members::with_observers(4, 0, configure);
+    members.start_four();
+    let follower = 3;
     let mut client = members.client(follower, LONG_MS);
     client.create("/a", b"");
-    let others: Vec<_> = members.all().filter(|number| *number != follower).collect();
-    others.iter().for_each(|other| members.stop(*other));
-    until("the quorum is lost", || members.mode(follower).is_none());
+    members.lose_quorum();
     client.send(&Op::Exists("/a".into()));
     assert!(client.receive_within(Duration::from_millis(200)).unwrap().is_none());
-    members.run(others[0]);
+    members.run(1);
     assert_eq!(client.reply().unwrap().err, code::OK);
 }
 

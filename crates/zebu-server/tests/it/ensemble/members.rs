@@ -187,6 +187,21 @@ impl Members {
         }
     }
 
+    /// Starts four voters, of which 4 leads, and all observers.
+    pub(crate) fn start_four(&mut self) {
+        [4, 3, 2].into_iter().for_each(|number| self.run(number));
+        assert_eq!(self.leader(), 4);
+        self.start_all();
+        self.leader();
+    }
+
+    /// After [`Members::start_four`], leaves follower 3 and leader 4 without a quorum. When 1 runs again, 4 leads again.
+    /// No other leader could vouch for held connections after the restart of a voter that it needs.
+    pub(crate) fn lose_quorum(&mut self) {
+        [1, 2].into_iter().for_each(|number| self.stop(number));
+        until("the quorum is lost", || self.mode(3).or(self.mode(4)).is_none());
+    }
+
     /// Stops a member, and waits until it has stopped.
     pub(crate) fn stop(&mut self, number: usize) {
         self.members[number - 1].server.take().unwrap().stop();
