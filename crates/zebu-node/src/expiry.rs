@@ -37,6 +37,10 @@ impl Expiry {
     /// Takes a learner's report that `remaining_ms` of the timeout are left. Repeating a report prolongs nothing.
     #[must_use]
     pub fn reported(self, remaining_ms: u64, now: Millis) -> Self {
+        if remaining_ms == 0 {
+            // The last activity may be of any age.
+            return self;
+        }
         let idle_ms = self.timeout_ms.saturating_sub(remaining_ms);
         let active_at = self.active_at.max(Millis(now.0.saturating_sub(idle_ms)));
         Self { active_at, ..self }.kept_until(now.plus(remaining_ms))
@@ -108,6 +112,7 @@ mod tests {
     fn a_repeated_report_prolongs_nothing_and_a_shorter_timeout_takes_nothing_back() {
         let reported = SESSION.reported(11_000, Millis(2000));
         assert_eq!(reported.reported(5000, Millis(8000)), reported);
+        assert_eq!(reported.reported(0, Millis(17_000)), reported);
         assert_eq!(
             Expiry {
                 timeout_ms: 4000,
