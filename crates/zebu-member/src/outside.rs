@@ -188,8 +188,8 @@ pub trait Outside {
 pub enum LogLimit {
     /// As much as `snapshotSizeFactor` allows.
     SizeOfSnapshot,
-    /// All that it needs.
-    None,
+    /// More than that, up to a bound, because a new tree would close the connections that the learner holds.
+    ForHeldClients,
 }
 
 /// What becomes of the files that a leader's history replaces.

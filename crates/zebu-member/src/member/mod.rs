@@ -651,7 +651,7 @@ impl<O: Outside> Member<O> {
             out.read_log(
                 read,
                 if holds_clients {
-                    LogLimit::None
+                    LogLimit::ForHeldClients
                 } else {
                     LogLimit::SizeOfSnapshot
                 },

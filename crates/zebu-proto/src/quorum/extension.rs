@@ -309,7 +309,7 @@ pub struct Beat {
     /// A time on the learner's clock. The learner sends the time up to which it has reported the activity of its
     /// sessions, and gets back the time up to which that is confirmed.
     ///
-    /// A beat without a time only announces the limit. It is not one of ZooKeeper's pings, and gets no answer.
+    /// A beat without a time is only a sign of life, for example of a busy server. It is not one of ZooKeeper's pings.
     pub time: Option<Millis>,
 }
 
