@@ -12,10 +12,10 @@ use crate::fault::{Fault, Faults};
 ///
 /// A learner gets its answers in order. A Java follower that serves observers would otherwise wait forever. Source:
 /// `ObserverMaster.revalidateLearnerSession`.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Handshakes(VecDeque<Answer>);
 
-#[derive(Debug)]
+#[derive(Clone, Debug, Hash)]
 struct Answer {
     session: SessionId,
     reply: Revalidation,

@@ -12,7 +12,7 @@ use super::{Node, Now, PendingConnect};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 
 /// The leader's reply to a learner that asks whether a session exists.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Revalidation {
     /// The session does not exist.
     Expired,

@@ -269,7 +269,7 @@ impl TreeReport {
 }
 
 /// A leader's promise about sessions that move to new connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Terms {
     /// The history shows every move of this epoch and the later ones. `None` while the present leader records none.
     pub moves_since: Option<Epoch>,
@@ -314,7 +314,7 @@ pub struct Beat {
 }
 
 /// The place in the history at which a leader has given a session to a new connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Resumption {
     /// The session's transactions up to this one belong to its earlier connections.
     pub since: Zxid,
