@@ -37,6 +37,8 @@ mod links;
 mod member;
 mod membership;
 mod messages;
+#[cfg(test)]
+mod model;
 mod observers;
 mod outside;
 mod room;
