@@ -608,7 +608,7 @@ fn guarantees_hold_after_any_events() {
         events.extend([Stalled::Nothing, Stalled::ToLeader, Stalled::All].map(|stalled| Stall(s, stalled)));
         events.extend(others(s).map(|voter| Elect(s, voter)));
     }
-    for (home, recorded_ms) in [(0, SHORT_MS), (1, SHORT_MS)] {
+    for (home, recorded_ms) in [(0, SHORT_MS), (1, SHORT_MS), (1, LONG_MS)] {
         let world = World::new(home, recorded_ms, 2 + extra_events(), None);
         let missed = search((home, recorded_ms), Search(world, &events)).unwrap();
         assert!(missed.is_empty() || home == 0, "never reached: {missed:?}");
