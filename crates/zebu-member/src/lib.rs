@@ -25,6 +25,8 @@ mod fault;
 mod links;
 mod member;
 mod messages;
+#[cfg(test)]
+mod model;
 mod outside;
 mod rules;
 

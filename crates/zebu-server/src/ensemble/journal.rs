@@ -64,7 +64,7 @@ impl Journal {
             }
             Event::Refused(mismatch) => set_aside::report(shared, &set_aside::describe(*mismatch)),
             Event::Tree(finding) => repair::log_finding(*finding),
-            Event::RoleOver { why } => log_end_of_role(shared, why),
+            Event::RoleOver { why } => log_end_of_role(shared, *why),
             Event::Proposed(proposals) => {
                 stats.proposals.add(proposals.len() as u64);
                 shared
