@@ -29,14 +29,16 @@
 //! * I12: a Java server would load the same state from the files.
 //! * I13: writes are accepted if and only if the disks of a quorum have room. A server that is low on disk space leads only
 //!   if there is no such quorum.
-//! * I14: after a client reconnects, its reads reflect all its earlier writes, except those that never take effect.
+//! * I14: once a client has had any answer on a new connection, no write on an older one takes effect.
 //! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
 //! * I16: a held connection receives nothing that is uncommitted. It is closed in time, and if its session has moved or
 //!   ended.
-//! * I17: once a client has synced or written on a new connection, no write on an older one takes effect.
+//! * I17: I14 holds without the exception for Java leaders once the client has synced or written.
 //! * I18: a server is repaired only if its files were damaged, or its tree is wrong.
 //! * I19: ClickHouse Keeper's operations work on each connection that was offered them, with the results of a plain model.
 //! * I20: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
+//! * I21: a lock has one holder. No read is answered that arrives after its session has expired.
+//! * I22: dead sessions end in time, and a close that a server has received is carried out.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -48,12 +50,14 @@ mod faulty;
 mod java;
 mod server;
 mod socket;
+mod swarm;
 mod world;
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use bug::Bug;
+pub use swarm::Mix;
 pub use world::{Ensemble, Harm, Impairment, Op, Part};
 pub use zebu_proto::CreateMode;
 pub use zebu_store::sim_disk::{Fault, Random};
@@ -61,6 +65,10 @@ pub use zebu_store::sim_disk::{Fault, Random};
 /// Parameters for a simulated run: ensemble size, features and faults.
 #[derive(Clone, Copy, Debug)]
 pub struct Plan {
+    /// Whether [`run`] draws the other fields from the seed, except `bug` and `is_traced`.
+    pub is_swarm: bool,
+    /// The kinds of faults and clients that were drawn. `None` for the fixed mixture of the other plans.
+    pub mix: Option<Mix>,
     /// Whether the only server runs without an ensemble. Needs one voter, and none of the features of ensembles.
     pub is_standalone: bool,
     /// Whether events wait in queues and take shortcuts, as they do between the threads of a real server. Otherwise,
@@ -123,7 +131,7 @@ pub struct Plan {
     pub counter_end: Option<u32>,
     /// Maximum time to send one chunk of the leader's tree to a learner, in virtual milliseconds.
     pub piece_ms_max: u64,
-    /// `syncLimit`. The time limits of random runs assume the default.
+    /// `syncLimit`.
     pub sync_ticks: u64,
     /// `silenceLimitMs`.
     pub silence_ms: Option<u64>,
@@ -143,61 +151,20 @@ impl Default for Plan {
 
 impl Plan {
     /// All campaign plans, by name.
-    pub const ALL: [(&str, Self); 47] = [
-        ("three", Self::DEFAULT),
+    pub const ALL: [(&str, Self); 25] = [
         (
-            "five-and-observers",
+            "swarm",
             Self {
-                voters: 5,
-                observers: 2,
+                is_swarm: true,
                 ..Self::DEFAULT
             },
         ),
+        ("three", Self::DEFAULT),
         (
             "seven",
             Self {
                 voters: 7,
                 observers: 1,
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "groups",
-            Self {
-                voters: 7,
-                groups: &[&[1, 1, 0], &[1, 1, 1], &[1]],
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "groups-with-weights",
-            Self {
-                voters: 5,
-                observers: 1,
-                groups: &[&[2, 1], &[1, 1, 1]],
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "groups-without-weight",
-            Self {
-                voters: 5,
-                groups: &[&[1, 1, 1], &[0, 0]],
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "local-sessions",
-            Self {
-                has_local_sessions: true,
-                observers: 1,
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "read-only",
-            Self {
-                is_read_only: true,
                 ..Self::DEFAULT
             },
         ),
@@ -227,14 +194,6 @@ impl Plan {
                 faulty_ms: 60_000,
                 fault_ms_max: 1000,
                 request_ms_max: 40,
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "busy",
-            Self {
-                request_ms_max: 8,
-                faulty_ms: 15_000,
                 ..Self::DEFAULT
             },
         ),
@@ -276,15 +235,6 @@ impl Plan {
             },
         ),
         (
-            "observers-without-log",
-            Self {
-                observers: 2,
-                observers_write_log: false,
-                has_observer_masters: true,
-                ..Self::DEFAULT
-            },
-        ),
-        (
             "observers-without-log-get-votes",
             Self {
                 observers: 2,
@@ -292,16 +242,6 @@ impl Plan {
                 observers_write_log: false,
                 change_ms_max: Some(2000),
                 fault_ms_max: 1500,
-                ..Self::DEFAULT
-            },
-        ),
-        (
-            "slow-trees",
-            Self {
-                observers: 1,
-                piece_ms_max: 900,
-                faulty_ms: 60_000,
-                fault_ms_max: 6000,
                 ..Self::DEFAULT
             },
         ),
@@ -325,15 +265,6 @@ impl Plan {
         ),
         ("held", Self::HELD),
         (
-            "held-with-observers",
-            Self {
-                observers: 2,
-                has_observer_masters: true,
-                has_local_sessions: true,
-                ..Self::HELD
-            },
-        ),
-        (
             "standalone",
             Self {
                 is_standalone: true,
@@ -354,34 +285,7 @@ impl Plan {
                 ..Self::QUEUES
             },
         ),
-        (
-            "queues-held",
-            Self {
-                has_queues: true,
-                ..Self::HELD
-            },
-        ),
         ("writing", Self::WRITING),
-        (
-            "writing-with-observers",
-            Self {
-                observers: 2,
-                has_observer_masters: true,
-                has_local_sessions: true,
-                has_queues: true,
-                ..Self::WRITING
-            },
-        ),
-        (
-            "writing-mixed",
-            Self {
-                is_mixed: true,
-                observers: 1,
-                faulty_ms: 6000,
-                ..Self::WRITING
-            },
-        ),
-        ("gathering", Self::GATHERING),
         (
             "gathering-changing",
             Self {
@@ -389,15 +293,6 @@ impl Plan {
                 strangers: 1,
                 has_leader_changes: false,
                 change_ms_max: Some(700),
-                ..Self::GATHERING
-            },
-        ),
-        (
-            "gathering-linearizable",
-            Self {
-                has_linearizable_reads: true,
-                has_keeper: true,
-                request_ms_max: 100,
                 ..Self::GATHERING
             },
         ),
@@ -410,61 +305,8 @@ impl Plan {
                 ..Self::GATHERING
             },
         ),
-        ("linearizable", Self::LINEARIZABLE),
-        (
-            "linearizable-held",
-            Self {
-                has_linearizable_reads: true,
-                has_keeper: true,
-                has_queues: true,
-                observers: 2,
-                has_observer_masters: true,
-                has_local_sessions: true,
-                ..Self::HELD
-            },
-        ),
-        (
-            "linearizable-changing",
-            Self {
-                strangers: 2,
-                change_ms_max: Some(1500),
-                ..Self::LINEARIZABLE
-            },
-        ),
-        (
-            "linearizable-mixed",
-            Self {
-                is_mixed: true,
-                observers: 2,
-                has_observer_masters: true,
-                ..Self::LINEARIZABLE
-            },
-        ),
         ("damaged", Self::DAMAGED),
-        (
-            "damaged-of-five",
-            Self {
-                voters: 5,
-                observers: 1,
-                ..Self::DAMAGED
-            },
-        ),
-        (
-            "damaged-mixed",
-            Self {
-                is_mixed: true,
-                ..Self::DAMAGED
-            },
-        ),
         ("keeper", Self::KEEPER),
-        (
-            "keeper-mixed",
-            Self {
-                is_mixed: true,
-                observers: 1,
-                ..Self::KEEPER
-            },
-        ),
         (
             "keeper-with-observers",
             Self {
@@ -473,17 +315,6 @@ impl Plan {
                 has_local_sessions: true,
                 has_queues: true,
                 ..Self::KEEPER
-            },
-        ),
-        (
-            "keeper-low-disks",
-            Self {
-                has_keeper: true,
-                is_read_only: true,
-                low_disk_ms_max: Some(3000),
-                faulty_ms: 15_000,
-                fault_ms_max: 5000,
-                ..Self::DEFAULT
             },
         ),
         ("lasting", Self::LASTING),
@@ -535,16 +366,6 @@ impl Plan {
         ..Self::HELD
     };
 
-    const LINEARIZABLE: Self = Self {
-        has_linearizable_reads: true,
-        observers: 1,
-        clients: 8,
-        faulty_ms: 12_000,
-        fault_ms_max: 1500,
-        request_ms_max: 25,
-        ..Self::DEFAULT
-    };
-
     const DAMAGED: Self = Self {
         has_damage: true,
         clients: 3,
@@ -563,6 +384,8 @@ impl Plan {
     };
 
     const DEFAULT: Self = Self {
+        is_swarm: false,
+        mix: None,
         is_standalone: false,
         has_queues: false,
         sync_ticks: world::SYNC_TICKS,
@@ -750,6 +573,7 @@ impl fmt::Display for Violation {
 /// # Errors
 /// Returns the first invariant violation. A failed assertion also counts as a violation.
 pub fn run(seed: u64, plan: Plan) -> Result<Report, Violation> {
+    let plan = if plan.is_swarm { swarm::draw(seed, plan) } else { plan };
     without_panic(|| world::World::new(seed, plan).run())
 }
 

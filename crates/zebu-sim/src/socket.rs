@@ -20,7 +20,7 @@ pub(crate) struct Socket(Rc<Inner>);
 
 struct Inner {
     id: ConnId,
-    ids: Arc<[Id]>,
+    ids: RefCell<Arc<[Id]>>,
     session: RefCell<Option<Arc<SessionHandle>>>,
     /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
@@ -43,7 +43,7 @@ impl Connection for Socket {
     }
 
     fn ids(&self) -> Arc<[Id]> {
-        self.0.ids.clone()
+        self.0.ids.borrow().clone()
     }
 
     fn session(&self) -> SessionId {
@@ -63,12 +63,18 @@ impl Socket {
     pub(crate) fn new(id: ConnId, has_gate: bool) -> Self {
         Self(Rc::new(Inner {
             id,
-            ids: [Id::new("ip", "127.0.0.1")].into(),
+            ids: RefCell::new([Id::new("ip", "127.0.0.1")].into()),
             session: RefCell::new(None),
             in_flight: Cell::new(0),
             keeper_offer: Cell::default(),
             gated: has_gate.then(RefCell::default),
         }))
+    }
+
+    /// Adds the identity of a user, as an `auth` request does on the thread of its connection.
+    pub(crate) fn log_in(&self) {
+        let address = self.ids()[0].clone();
+        self.0.ids.replace([address, Id::new("digest", "user:hash")].into());
     }
 
     pub(crate) fn has_gate(&self) -> bool {
@@ -136,6 +142,17 @@ pub(crate) enum ToClient {
     Established(ConnectResponse),
     /// The server closes the connection.
     Closed,
+}
+
+impl ToClient {
+    /// Returns whether this output answers a packet of the client.
+    pub(crate) fn is_answer(&self) -> bool {
+        match self {
+            Self::Bytes(bytes) => bytes.get(4..8) != Some(&Xid::NOTIFICATION.0.to_be_bytes()),
+            Self::Established(_) => true,
+            Self::Closed => false,
+        }
+    }
 }
 
 /// A server's output to all its clients, in order.

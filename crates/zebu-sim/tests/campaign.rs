@@ -41,6 +41,14 @@ fn plan(name: &str) -> Plan {
 }
 
 #[test]
+fn invariants_hold_in_the_swarm() {
+let total = campaign("swarm", 800);
+for count in [total.java_starts, total.repairs, total.changes, total.refused, total.held, total.repeated, total.expirations, total.linearizable_reads, total.keeper_replies, total.open_batches, total.portions] {
+assert!(count > 100, "{total:?}");
+}
+}
+
+#[test]
 fn invariants_hold_with_three_servers() {
     let total = campaign("three", 80);
     for count in [
@@ -63,50 +71,22 @@ fn invariants_hold_with_three_servers() {
 }
 
 #[test]
-fn invariants_hold_with_five_servers_and_observers() {
-    campaign("five-and-observers", 25);
-}
-
-#[test]
 fn invariants_hold_with_seven_servers() {
     campaign("seven", 20);
 }
 
 #[test]
-fn invariants_hold_with_groups() {
-    campaign("groups", 20);
-}
-
-#[test]
-fn invariants_hold_with_other_group_layouts() {
-    campaign("groups-with-weights", 20);
-    campaign("groups-without-weight", 20);
-}
-
-#[test]
 fn invariants_hold_with_damaged_files() {
-    for plan in ["damaged", "damaged-of-five", "damaged-mixed"] {
-        let total = campaign(plan, 20);
-        assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
-    }
+let total = campaign("damaged", 20);
+assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
 }
 
 #[test]
 fn keepers_operations_agree_with_the_model_under_changing_leaders() {
-    for plan in ["keeper", "keeper-mixed", "keeper-with-observers", "keeper-low-disks"] {
+    for plan in ["keeper", "keeper-with-observers"] {
         let total = campaign(plan, 10);
         assert!(total.keeper_replies > 100 && total.subtrees_removed > 10, "{total:?}");
     }
-}
-
-#[test]
-fn invariants_hold_with_local_sessions() {
-    campaign("local-sessions", 30);
-}
-
-#[test]
-fn invariants_hold_in_read_only_mode() {
-    campaign("read-only", 30);
 }
 
 #[test]
@@ -129,11 +109,6 @@ fn invariants_hold_under_frequent_faults() {
 }
 
 #[test]
-fn invariants_hold_under_heavy_load() {
-    campaign("busy", 30);
-}
-
-#[test]
 fn invariants_hold_when_servers_join_and_leave() {
     let total = campaign("changing", 40);
     assert!(total.changes > 100, "{total:?}");
@@ -151,14 +126,8 @@ fn invariants_hold_with_observer_masters() {
 
 #[test]
 fn invariants_hold_with_observers_that_write_no_log() {
-    campaign("observers-without-log", 20);
     let total = campaign("observers-without-log-get-votes", 20);
     assert!(total.changes > 50, "{total:?}");
-}
-
-#[test]
-fn invariants_hold_with_slow_snapshot_transfers() {
-    campaign("slow-trees", 20);
 }
 
 #[test]
@@ -179,36 +148,19 @@ fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
 
 #[test]
 fn connections_outlive_changes_of_leader() {
-    for (name, seeds) in [("held", 100), ("held-with-observers", 40)] {
-        let total = campaign(name, seeds);
-        assert!(total.held > seeds * 5 && total.hand_overs > seeds, "{total:?}");
-    }
+let total = campaign("held", 100);
+assert!(total.held > 500 && total.hand_overs > 100, "{total:?}");
 }
 
 #[test]
 fn writes_in_flight_outlive_changes_of_leader() {
-    for (name, seeds) in [("writing", 200), ("writing-with-observers", 80), ("writing-mixed", 80)] {
-        let total = campaign(name, seeds);
-        assert!(total.repeated > seeds, "{total:?}");
-    }
-}
-
-#[test]
-fn linearizable_reads_are_never_stale() {
-    for name in [
-        "linearizable",
-        "linearizable-held",
-        "linearizable-changing",
-        "linearizable-mixed",
-    ] {
-        let total = campaign(name, 10);
-        assert!(total.linearizable_reads > 200, "{total:?}");
-    }
+let total = campaign("writing", 200);
+assert!(total.repeated > 200, "{total:?}");
 }
 
 #[test]
 fn invariants_hold_with_queues_and_shortcuts() {
-    for (name, seeds) in [("queues", 30), ("queues-changing", 15), ("queues-held", 60)] {
+    for (name, seeds) in [("queues", 30), ("queues-changing", 15)] {
         let total = campaign(name, seeds);
         assert!(total.shortcuts > seeds * 100 && total.portions > seeds, "{total:?}");
     }
@@ -217,9 +169,9 @@ fn invariants_hold_with_queues_and_shortcuts() {
 #[test]
 fn invariants_hold_while_batches_wait_for_clients() {
     for (name, seeds) in [
-        ("gathering", 20),
+        
         ("gathering-changing", 15),
-        ("gathering-linearizable", 15),
+        
         ("gathering-alone", 15),
     ] {
         let total = campaign(name, seeds);
@@ -302,6 +254,7 @@ fn previously_failing_seeds_pass() {
 fn runs_are_deterministic() {
     for seed in 7..12 {
         assert_eq!(run(seed, Plan::default()), run(seed, Plan::default()));
+assert_eq!(run(seed, plan("swarm")), run(seed, plan("swarm")));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Runs many randomized simulations of an ensemble, one per seed. For usage, run `cargo run --release -p zebu-sim --bin
 //! campaign -- --help`.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -152,7 +153,33 @@ fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
         begun.elapsed().as_secs_f64(),
         violations.len()
     );
+    print_tally(&violations);
     violations.is_empty()
+}
+
+/// Prints the number of violations of each kind, and their first seeds.
+fn print_tally(violations: &[(u64, Violation)]) {
+    let mut kinds = BTreeMap::<String, Vec<u64>>::new();
+    for (seed, violation) in violations {
+        kinds.entry(kind_of(violation)).or_default().push(*seed);
+    }
+    for (kind, mut seeds) in kinds {
+        seeds.sort_unstable();
+        println!("{:>7}  {kind}; seeds {:?}", seeds.len(), &seeds[..seeds.len().min(5)]);
+    }
+}
+
+/// Returns the start of a violation's text, without numbers. Details follow the name of the invariant.
+fn kind_of(violation: &Violation) -> String {
+    let text = violation.what.split(" (I").next().unwrap_or_default();
+    let words = text
+        .split(' ')
+        .take(16)
+        .map(|word| match word.contains(|c: char| c.is_ascii_digit()) {
+            true => "_",
+            false => word,
+        });
+    words.collect::<Vec<_>>().join(" ")
 }
 
 /// For each injected fault, prints how many seeds the simulator needed to detect it.

@@ -14,7 +14,7 @@ use zebu_proto::{Epoch, ErrorCode, OpCode, SessionId, Sid, Xid, Zxid};
 pub(crate) use self::durable::Durable;
 pub(crate) use self::reference::{OPERATOR, closes};
 use self::reference::{Record, Reference};
-pub(crate) use self::sessions::Given;
+pub(crate) use self::sessions::{Given, Open};
 
 /// Records what each server has acknowledged, proposed and committed, and checks that later events do not contradict
 /// it.
@@ -31,9 +31,10 @@ pub(crate) struct Checker {
     /// Payloads of writes that were refused without a transaction. Every write has a unique payload.
     refused: BTreeSet<Vec<u8>>,
     /// Used to check that clients see their own writes after reconnecting. The key is the unique payload of a write
-    /// that was still unanswered at the reconnect. The value is the zxid and server epoch of the first reply on the new
-    /// connection.
-    read_after: BTreeMap<Vec<u8>, (Zxid, Epoch)>,
+    /// that was still unanswered at the reconnect. The value has the other arguments of [`Checker::read_after`].
+    read_after: BTreeMap<Vec<u8>, (Zxid, Option<Epoch>)>,
+    /// The sessions whose clients have sent a `closeSession`.
+    given_up: BTreeSet<SessionId>,
     /// The payloads of unanswered writes, each with the zxid at which its client synced or wrote on a newer connection.
     late_after: BTreeMap<Vec<u8>, Zxid>,
     /// The payloads of all clients' writes, numbered in the order in which they were sent.
@@ -265,9 +266,38 @@ impl Checker {
     /// If this transaction closes a session because of a timeout, returns that session.
     pub(crate) fn expired_by(&self, zxid: Zxid) -> Option<SessionId> {
         let record = self.reference.record(zxid)?;
-        // A leader that completes the end of a session does not know whether its client asked for it.
-        let is_whole = !self.reference.sessions.ends_in_portions(record.session);
-        (is_whole && record.op == OpCode::CloseSession && record.cxid == Xid(0)).then_some(record.session)
+        let (_, ended_by) = self.expiry_of(record.session)?;
+        (ended_by == zxid).then_some(record.session)
+    }
+
+    /// Returns when and with which transaction a session ended, unless its client had asked for that.
+    pub(crate) fn expiry_of(&self, session: SessionId) -> Option<(u64, Zxid)> {
+        self.reference
+            .sessions
+            .end_of(session)
+            .filter(|_| !self.given_up.contains(&session))
+    }
+
+    /// Records that a client asks for the end of its session.
+    pub(crate) fn close_sent(&mut self, session: SessionId) {
+        if self.expiry_of(session).is_none() {
+            self.given_up.insert(session);
+        }
+    }
+
+    pub(crate) const fn open_sessions(&self) -> &BTreeMap<SessionId, Open> {
+        &self.reference.sessions.open
+    }
+
+    pub(crate) fn is_open(&self, session: SessionId) -> bool {
+        self.reference.sessions.is_open(session)
+    }
+
+    /// Returns whether a session is open, and was global already at the time `at`.
+    pub(crate) fn was_open_at(&self, session: SessionId, at: u64) -> bool {
+        self.open_sessions()
+            .get(&session)
+            .is_some_and(|open| open.created_at < at)
     }
 
     // Replies and events for clients.
@@ -353,21 +383,23 @@ impl Checker {
     }
 
     /// Records the state that a client first saw after reconnecting with a write still unanswered. `data` is that
-    /// write's payload, `zxid` comes from the first reply on the new connection, and `epoch` is the epoch of the server
-    /// that replied.
-    pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Epoch) {
+    /// write's payload, `zxid` comes from the first reply on the new connection. `epoch` is that of a Java leader which has
+    /// resumed the session after the client had reached its successor.
+    pub(crate) fn read_after(&mut self, data: Vec<u8>, zxid: Zxid, epoch: Option<Epoch>) {
         self.read_after.insert(data, (zxid, epoch));
     }
 
-    /// Checks invariant I14: a client's reads reflect all its earlier writes. As an exception, a server that has not
-    /// yet learned of a new leader is allowed to miss writes from that leader's epoch.
+    /// Checks invariant I14: a client's reads reflect all its earlier writes. As an exception, a replaced Java leader
+    /// cannot stop the writes of later epochs.
     pub(crate) fn clients_saw_their_earlier_writes(&self) -> Verdict {
         let seen = |record: &Record| self.read_after.get(record.data.as_ref()?).copied();
         let mut records = self.reference.records();
-        let is_late = |zxid: Zxid, (seen, epoch): (Zxid, Epoch)| seen < zxid && zxid.epoch() <= epoch;
+        let is_late = |zxid: Zxid, (seen, epoch): (Zxid, Option<Epoch>)| {
+            seen < zxid && epoch.is_none_or(|epoch| zxid.epoch() <= epoch)
+        };
         match records.find(|(zxid, record)| seen(record).is_some_and(|seen| is_late(**zxid, seen))) {
             Some((zxid, record)) => Err(format!(
-                "a client reconnected and saw the state of {:?}, and its earlier write became {zxid}: {record:x?} (I14)",
+                "a late write (I14): a client reconnected and saw {:?}, and its earlier write became {zxid}: {record:x?}",
                 seen(record)
             )),
             None => Ok(()),
@@ -400,7 +432,7 @@ impl Checker {
             // it.
             record.session == session && (record.op == OpCode::CloseSession || record.err.is_some())
         });
-        if is_closed || may_be_local {
+        if is_closed || may_be_local && !self.is_open(session) {
             return Ok(());
         }
         Err(format!(

@@ -25,7 +25,7 @@ pub(super) fn marked_by(txn: &[u8]) -> Option<SessionId> {
 /// All sessions in the committed history.
 #[derive(Default)]
 pub(crate) struct Sessions {
-    open: BTreeSet<SessionId>,
+    pub(super) open: BTreeMap<SessionId, Open>,
     /// The sessions that end in portions. They count as closed from their first mark on.
     marked: BTreeSet<SessionId>,
     /// For each closed session, the transaction that closed it and the commit time.
@@ -38,6 +38,15 @@ pub(crate) struct Sessions {
     /// Names of the sequential nodes created so far.
     numbered: BTreeSet<String>,
     now: u64,
+}
+
+/// A global session that has not ended.
+pub(crate) struct Open {
+    /// The timeout in the history.
+    pub(crate) timeout_ms: u64,
+    pub(super) created_at: u64,
+    /// When the last transaction of the session was committed.
+    pub(crate) written_at: u64,
 }
 
 /// A committed transaction and its effects.
@@ -54,36 +63,45 @@ impl Sessions {
     }
 
     pub(super) fn is_open(&self, session: SessionId) -> bool {
-        self.open.contains(&session)
+        self.open.contains_key(&session)
     }
 
     pub(super) fn closed_by(&self, session: SessionId) -> Option<Zxid> {
         self.closed.get(&session).map(|(_, zxid)| *zxid)
     }
 
-    pub(super) fn ends_in_portions(&self, session: SessionId) -> bool {
-        self.marked.contains(&session)
+    /// Returns when a session ended or began to end in portions, and with which transaction.
+    pub(super) fn end_of(&self, session: SessionId) -> Option<(u64, Zxid)> {
+        self.closed.get(&session).copied()
     }
 
     /// Checks that the next committed transaction follows the rules for sessions and their ephemeral nodes.
     pub(super) fn committed(&mut self, happened: &Happened<'_>) -> Verdict {
         let header = happened.record.header;
         let (session, zxid) = (header.session, header.zxid);
+        if let Some(open) = self.open.get_mut(&session) {
+            open.written_at = self.now;
+        }
         match &happened.record.txn {
             Txn::CreateSession { timeout_ms: ENDING_MS } => {
-                if self.open.remove(&session) {
+                if self.open.remove(&session).is_some() {
                     self.closed.insert(session, (self.now, zxid));
                     self.marked.insert(session);
                 }
             }
-            Txn::CreateSession { .. } => {
+            Txn::CreateSession { timeout_ms } => {
                 if self.closed.contains_key(&session) {
                     return Err(format!("session {session} begins anew with {zxid}"));
                 }
-                self.open.insert(session);
+                let open = Open {
+                    timeout_ms: timeout_ms.unsigned_abs().into(),
+                    created_at: self.now,
+                    written_at: self.now,
+                };
+                self.open.insert(session, open);
             }
             Txn::CloseSession { .. } => {
-                if self.open.remove(&session) {
+                if self.open.remove(&session).is_some() {
                     self.closed.insert(session, (self.now, zxid));
                 } else if !happened.changed.is_empty() {
                     return Err(format!(
@@ -149,7 +167,7 @@ impl Sessions {
         if owner == SessionId::NONE {
             return Ok(());
         }
-        if !self.open.contains(&owner) {
+        if !self.open.contains_key(&owner) {
             return Err(format!(
                 "{path} is made with {zxid} for session {owner}, which is over or never began (I8)"
             ));
@@ -167,7 +185,7 @@ impl Sessions {
                 "{path} of session {owner} is removed with {}, by session {} (I8)",
                 header.zxid, header.session
             )),
-            Some(owner) if header.cxid == Xid(0) && self.open.contains(&owner) => Err(format!(
+            Some(owner) if header.cxid == Xid(0) && self.open.contains_key(&owner) => Err(format!(
                 "{path} is taken with {} from session {owner}, which lives on (I8)",
                 header.zxid
             )),
@@ -186,13 +204,13 @@ impl Sessions {
                 "session {session} is new to it, and was given to client {other}"
             ));
         }
-        if !given.may_be_local && !self.open.contains(&session) && !self.closed.contains_key(&session) {
+        if !given.may_be_local && !self.open.contains_key(&session) && !self.closed.contains_key(&session) {
             return Err(format!("it is given session {session}, which nobody has made"));
         }
         match self.closed.get(&session) {
-            // A client must not be able to resume a closed session. There is one exception: a server that is still in
-            // an old epoch may not know that a newer leader has closed the session.
-            Some((at, zxid)) if *at < given.since && given.epoch.is_none_or(|epoch| epoch >= zxid.epoch()) => {
+            // A client must not be able to resume a closed session. There is one exception: a Java leader asks no
+            // quorum, and may not know that a newer leader has closed the session.
+            Some((at, zxid)) if *at < given.since && given.java_epoch.is_none_or(|epoch| epoch >= zxid.epoch()) => {
                 Err(format!(
                     "it goes on with session {session} that ended at {at} ms, before it came at {} ms (I8)",
                     given.since
@@ -212,8 +230,8 @@ pub(crate) struct Given {
     pub(crate) is_new: bool,
     /// When the handshake started.
     pub(crate) since: u64,
-    /// The epoch in which the server is serving clients.
-    pub(crate) epoch: Option<Epoch>,
+    /// The epoch in which the server is serving clients, unless its leader is current.
+    pub(crate) java_epoch: Option<Epoch>,
     /// Whether this may be a local session, which exists on only one server.
     pub(crate) may_be_local: bool,
 }

@@ -67,6 +67,8 @@ pub(crate) struct Conditions {
     pub(crate) sync_ms: u64,
     /// The additional time of a write to an epoch file, in milliseconds. The server does nothing else meanwhile.
     pub(crate) epoch_ms: u64,
+    /// The longest time that applying a transaction takes, in milliseconds.
+    pub(crate) work_ms_max: u64,
     /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
     /// nearly full, not completely full, so writing to the log still succeeds.
     pub(crate) has_room: bool,
@@ -533,6 +535,9 @@ impl Host for Machine {
                 is_leader: self.role == MemberRole::Leader,
                 divergence: progress.divergences.1,
             });
+            if self.conditions.work_ms_max > 0 && self.random.once_in(30) {
+                self.take_time(self.conditions.work_ms_max);
+            }
         }
         Ok(())
     }

@@ -11,7 +11,7 @@ use zebu_proto::{CreateMode, ErrorCode, OpCode, SessionId, Stat, Xid};
 
 use super::keeper::Modelled;
 pub(super) use super::requests::Request;
-use super::requests::{What, create};
+use super::requests::{PRIVATE, What, create};
 use super::sockets::ToServer;
 use super::*;
 use crate::checker::{Answer, Given};
@@ -33,6 +33,13 @@ const HEARSAY_MS: u64 = 1000;
 pub(super) struct Client {
     /// Whether the client sends random requests.
     pub(super) acts_alone: bool,
+    pub(super) habits: Vec<Habit>,
+    /// Whether the client reads as soon as it is connected and no longer silent.
+    pub(super) reads_next: bool,
+    /// Whether the client has sent a login on this connection.
+    pub(super) is_logged_in: bool,
+    /// The newest epoch in which a server has accepted a connection of the client.
+    newest_epoch: Option<Epoch>,
     /// Number of times that the client has connected to a server.
     pub(super) attempts: u64,
     /// The server that this client is pinned to, or `None` if it may connect to any server.
@@ -40,8 +47,7 @@ pub(super) struct Client {
     pub(super) session: SessionId,
     password: Vec<u8>,
     pub(super) timeout_ms: i32,
-    /// Whether the session was created by a server that had no leader at the time. Such a session exists only on that
-    /// server.
+    /// Whether this connection is in read-only mode.
     is_read_only: bool,
     /// The zxid of the latest state that the client has seen.
     seen: Zxid,
@@ -61,14 +67,14 @@ pub(super) struct Client {
     pub(super) features: Features,
     /// The connections that the client has left since its last sync or write.
     pub(super) left: Vec<ConnId>,
-    sent_at: u64,
+    pub(super) sent_at: u64,
     received_at: u64,
     /// The client keeps its session but sends nothing until this time.
     pub(super) silent_until: u64,
     /// Nodes that the client has created, or tried to create.
     own: Vec<String>,
     /// The times at which recently answered requests were sent.
-    answered: VecDeque<u64>,
+    pub(super) answered: VecDeque<u64>,
     /// Xids and error codes of the answered requests, for scripted scenarios to check.
     pub(super) results: Vec<(Xid, i32)>,
 }
@@ -88,11 +94,14 @@ struct Asked {
     what: What,
     modelled: Option<Modelled>,
     at: u64,
+    /// When the request reaches the machine of the server.
+    arrives_at: u64,
+    is_logged_in: bool,
     /// The last write that had been acknowledged to any client when this request was sent.
     floor: Zxid,
     /// For a request to a server with `linearizableReads`: the latest state that any client had seen by then.
     linearizable_floor: Option<Zxid>,
-    /// Whether a sync on this connection promises fresh reads. In plans with linearizable reads, that of Java does not.
+    /// Whether a sync on this connection promises fresh reads. With linearizable reads, Java leaders ask no quorum.
     trusts_sync: bool,
 }
 
@@ -112,7 +121,7 @@ impl Client {
         }
     }
 
-    fn forget_session(&mut self) {
+    pub(super) fn forget_session(&mut self) {
         self.session = SessionId::NONE;
         self.password.clear();
         self.seen = Zxid::ZERO;
@@ -128,11 +137,15 @@ impl World {
     pub(super) fn add_client(&mut self, home: Option<usize>) -> usize {
         let timeout_ms = match home {
             Some(_) => 60_000,
-            None => 2000 << self.random.below(3),
+            None => self.draw_timeout_ms(),
         };
         let number = self.clients.len();
         self.clients.push(Client {
             acts_alone: false,
+            habits: Vec::new(),
+            reads_next: false,
+            is_logged_in: false,
+            newest_epoch: None,
             attempts: 0,
             home,
             session: SessionId::NONE,
@@ -211,6 +224,14 @@ impl World {
     }
 
     fn act_by_chance(&mut self, number: usize) {
+        match self.plan.mix {
+            Some(mix) => self.act_by_habit(number, mix),
+            None => self.wander(number),
+        }
+    }
+
+    /// Usually sends requests. Sometimes reconnects, falls silent or closes the session.
+    pub(super) fn wander(&mut self, number: usize) {
         match self.random.below(60) {
             0 => return self.hang_up(number),
             1 | 2 => {
@@ -235,6 +256,10 @@ impl World {
             4 => return self.ask(number, vec![Request::close()]),
             _ => {}
         }
+        self.ask_by_chance(number);
+    }
+
+    pub(super) fn ask_by_chance(&mut self, number: usize) {
         let mut requests = Vec::new();
         for _ in 0..=self.random.below(2) {
             self.requests_by_chance(number, &mut requests);
@@ -321,7 +346,9 @@ impl World {
                 requests.push(Request::get(shared, false, true));
             }
             16..18 => requests.push(Request::get(shared, self.random.once_in(2), false)),
-            18 if self.plan.has_leader_changes => requests.push(Request::watch(shared)),
+            18 if self.plan.has_leader_changes || self.plan.is_swarm && self.random.once_in(2) => {
+                requests.push(Request::watch(shared))
+            }
             18 => requests.push(Request::exists(shared, true)),
             _ => requests.push(Request::children(QUEUE)),
         }
@@ -332,8 +359,10 @@ impl World {
         let floor = self.checker.last_acknowledged();
         let seen = self.clients.iter().map(|client| client.seen).fold(floor, Zxid::max);
         let now = self.now;
+        let has_current_leader = self.has_current_leader(self.source_of(number).epoch);
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
+        let earlier = client.waiting.len();
         let has_gate = self.lines.get(&conn).is_some_and(|line| line.socket.has_gate());
         let mut frames = Vec::new();
         for Request {
@@ -355,18 +384,35 @@ impl World {
             if let What::Write { data: Some(data), .. } = &what {
                 self.checker.write_sent(data.clone());
             }
+            if op == OpCode::CloseSession {
+                self.checker.close_sent(client.session);
+            }
             client.waiting.push_back(Asked {
                 xid,
                 what,
                 modelled,
                 at: now,
+                arrives_at: now,
+                is_logged_in: client.is_logged_in,
                 floor,
                 linearizable_floor: has_gate.then_some(seen),
-                trusts_sync: has_gate || !self.plan.has_linearizable_reads,
+                trusts_sync: has_gate || has_current_leader || !self.plan.has_linearizable_reads,
             });
         }
         client.sent_at = now;
         self.send_to_server(conn, ToServer::Frames(frames));
+        let arrives_at = self.lines.get(&conn).map_or(now, Line::last_arrival);
+        for asked in self.clients[number].waiting.range_mut(earlier..) {
+            asked.arrives_at = arrives_at;
+        }
+    }
+
+    /// Returns where the server of a client has its state from.
+    fn source_of(&self, number: usize) -> Source {
+        let State::Open(conn) = self.clients[number].state else {
+            return Source::default();
+        };
+        self.lines.get(&conn).map(|line| line.source).unwrap_or_default()
     }
 
     /// Closes or breaks a client's connection. The client never learns the results of its unanswered requests.
@@ -378,7 +424,7 @@ impl World {
         self.cut_off(number);
     }
 
-    fn cut_off(&mut self, number: usize) {
+    pub(super) fn cut_off(&mut self, number: usize) {
         let client = &mut self.clients[number];
         if let State::Open(conn) = client.state {
             client.left.push(conn);
@@ -392,6 +438,7 @@ impl World {
         client.given_up.extend_from_slice(&unanswered);
         client.uncertain.extend(unanswered);
         client.watches.clear();
+        client.is_logged_in = false;
         client.persistent.clear();
         client.features = Features::default();
     }
@@ -427,7 +474,10 @@ impl World {
                 // After that, a missing reply is a server bug, and reconnecting would hide it.
                 if oldest.is_some() && now > received_at + timeout_ms * 2 / 3 && steady_since.is_none() {
                     self.hang_up(number);
-                } else if now > client.sent_at + timeout_ms / 3 {
+                    return Ok(());
+                }
+                self.poll(number);
+                if now > self.clients[number].sent_at + timeout_ms / 3 {
                     self.ask(number, vec![Request::ping()]);
                 }
             }
@@ -435,7 +485,7 @@ impl World {
         Ok(())
     }
 
-    fn connect_to_any(&mut self, number: usize) {
+    pub(super) fn connect_to_any(&mut self, number: usize) {
         // Once the faults have ended, clients connect only to ensemble members.
         let is_known = |index: &usize| !self.is_healed || self.is_wanted(&self.servers[*index]);
         let known: Vec<usize> = (0..self.servers.len()).filter(is_known).collect();
@@ -509,8 +559,8 @@ impl World {
             ));
         }
         let is_new = client.session == SessionId::NONE;
-        let is_read_only = response.read_only == Some(true);
-        client.is_read_only = is_new && is_read_only || client.is_read_only;
+        client.is_read_only = response.read_only == Some(true);
+        client.newest_epoch = client.newest_epoch.max(epoch);
         client.session = response.session;
         client.password = response.password.to_vec();
         client.timeout_ms = response.timeout_ms;
@@ -525,19 +575,20 @@ impl World {
         } else {
             self.report.renewals += 1;
         }
-        let has_local = self.plan.knows_local_sessions();
+        let has_local = self.plan.has_local_sessions || self.clients[number].is_read_only;
         self.checker.session_given(&Given {
             session: response.session,
             client: number,
             restarts_xids: restarts_xids(number),
             is_new,
             since,
-            epoch,
+            java_epoch: epoch.filter(|_| !self.has_current_leader(epoch)),
             may_be_local: has_local,
         })?;
         if self.plan.has_keeper {
             self.ask_for_flags(number);
         }
+        self.poll(number);
         if self.clients[number].acts_alone && self.has_clients && self.random.once_in(2) {
             self.act_by_chance(number);
         }
@@ -553,15 +604,15 @@ impl World {
             rest = after;
             match self.clients[number].state {
                 State::Away => return Ok(()),
-                State::Connecting(..) => self.refused(number, frame, epoch)?,
-                State::Open(_) => self.client_receives_frame(number, frame, epoch)?,
+                State::Connecting(_, since) => self.refused(number, since, frame, epoch)?,
+                State::Open(_) => self.client_receives_frame(number, frame)?,
             }
         }
         Ok(())
     }
 
     /// Handles a server's reply that the client's session has expired.
-    fn refused(&mut self, number: usize, frame: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
+    fn refused(&mut self, number: usize, since: u64, frame: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
         let response = ConnectResponse::decode(frame).map_err(|error| error.to_string())?;
         if response.session != SessionId::NONE {
             return Err("a session in place of a refusal".to_owned());
@@ -575,13 +626,15 @@ impl World {
         // An old leader may not have noticed yet that it was replaced, and does not know the sessions created since
         // then.
         let newest = self.checker.newest_epoch();
-        match epoch.filter(|epoch| Some(*epoch) >= newest && !self.plan.knows_local_sessions()) {
+        // Other servers do not know a local session.
+        let was_local = self.plan.has_local_sessions && !self.checker.was_open_at(session, since);
+        match epoch.filter(|epoch| Some(*epoch) >= newest && !was_local) {
             Some(epoch) => self.checker.session_refused(session, epoch),
             None => Ok(()),
         }
     }
 
-    fn client_receives_frame(&mut self, number: usize, frame: &[u8], epoch: Option<Epoch>) -> Result<(), String> {
+    fn client_receives_frame(&mut self, number: usize, frame: &[u8]) -> Result<(), String> {
         let mut reader = Reader::new(frame);
         let broken = |error: zebu_proto::jute::DecodeError| format!("a reply cannot be read: {error}");
         let header = ReplyHeader::decode(&mut reader).map_err(broken)?;
@@ -617,10 +670,8 @@ impl World {
         client.seen = client.seen.max(header.zxid);
         client.results.push((asked.xid, header.err));
         let is_read_only = client.is_read_only;
-        if let Some(epoch) = epoch.filter(|_| asked.xid != Xid::PING && !is_read_only) {
-            for data in client.uncertain.drain(..) {
-                self.checker.read_after(data, header.zxid, epoch);
-            }
+        if !is_read_only {
+            self.note_answered(number);
             if header.err == 0 && matches!(asked.what, What::Sync | What::Write { .. }) {
                 self.note_moved(number, header.zxid);
             }
@@ -641,6 +692,17 @@ impl World {
         Ok(())
     }
 
+    /// Records that the unanswered writes of a client's older connections must not take effect from now on (I14).
+    fn note_answered(&mut self, number: usize) {
+        let epoch = self.source_of(number).epoch;
+        let is_replaced_java = !self.has_current_leader(epoch) && epoch < self.clients[number].newest_epoch;
+        let client = &mut self.clients[number];
+        for data in client.uncertain.drain(..) {
+            self.checker
+                .read_after(data, client.seen, epoch.filter(|_| is_replaced_java));
+        }
+    }
+
     /// Checks whether a reply matches its request.
     fn judge(
         &mut self,
@@ -653,6 +715,11 @@ impl World {
         let broken = |error: zebu_proto::jute::DecodeError| format!("a reply cannot be read: {error}");
         let ReplyHeader { zxid, err, .. } = header;
         let session = self.clients[number].session;
+        if matches!(asked.what, What::Read { .. } | What::Watch(_) | What::Other)
+            && err != ErrorCode::SessionExpired.code()
+        {
+            self.check_one_holder(session, self.source_of(number), asked.arrives_at)?;
+        }
         if let (What::Read { .. } | What::Watch(_) | What::Other, Some(floor)) = (&asked.what, asked.linearizable_floor)
         {
             if zxid < floor {
@@ -673,6 +740,13 @@ impl World {
                     true => reader.string("path").map_err(broken)?,
                     false => None,
                 };
+                let has_other_identities = match asked.is_logged_in {
+                    true => err == ErrorCode::InvalidAcl.code(),
+                    false => path.as_ref().is_some_and(|path| path.starts_with(PRIVATE)),
+                };
+                if has_other_identities {
+                    return Err("a write is judged by other identities than it was sent with".to_owned());
+                }
                 let answer = Answer {
                     session,
                     xid: asked.xid,
@@ -733,8 +807,8 @@ impl World {
 
     /// Checks that the leader did not expire a session too early (invariant I8). The client must have been silent for
     /// the whole session timeout. The check applies only during periods with no injected faults.
-    pub(super) fn session_expired(&self, session: SessionId) -> Result<(), String> {
-        self.check_lease(session)?;
+    pub(super) fn session_expired(&self, session: SessionId, epoch: Epoch) -> Result<(), String> {
+        self.check_disconnected(session, epoch)?;
         let Some(steady) = self.steady_since else { return Ok(()) };
         let Some(client) = self.clients.iter().find(|client| client.session == session) else {
             return Ok(());

@@ -15,7 +15,8 @@ impl World {
         } else {
             (50, 8)
         };
-        if self.random.once_in(late_once_in) && !self.is_healed {
+        let may_be_late = self.plan.mix.is_none_or(|mix| mix.has_late_messages);
+        if self.random.once_in(late_once_in) && may_be_late && !self.is_healed {
             self.random.between(50, 800)
         } else {
             self.random.between(1, usual_ms_max)

@@ -61,11 +61,9 @@ impl World {
 
     /// Checks the connections of a server that has begun to serve with the state at `last`.
     pub(super) fn check_resumed(&mut self, side: Side, last: Zxid) -> Outcome<()> {
-        // After a leader that records no moves, the connections stay for reads.
-        let knows_moves = self.report.java_starts == 0;
         for line in self.lines.values().filter(|line| line.is_established_at(side)) {
             let session = line.socket.session();
-            let has_moved = knows_moves && line.moved_by.is_some_and(|zxid| zxid <= last);
+            let has_moved = line.moved_by.is_some_and(|zxid| zxid <= last);
             if has_moved || self.checker.has_ended(session, last) {
                 let (sid, what) = (self.servers[side.server].sid, if has_moved { "moved" } else { "ended" });
                 return Err(self.violation(format!("server {sid} keeps session {session}, which has {what} (I16)")));

@@ -84,7 +84,7 @@ impl World {
     }
 
     fn one_of<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.index_below(choices.len())]
+        crate::swarm::one_of(&mut self.random, choices)
     }
 
     fn keeper_write<'a>(&mut self, data: &'a [u8]) -> MultiOp<'a> {

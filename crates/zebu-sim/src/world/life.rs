@@ -1,6 +1,6 @@
 //! Starts and stops processes.
 
-use zebu_member::{Member, MemberConfig};
+use zebu_member::{ContactTimes, Member, MemberConfig};
 use zebu_node::{ContainerConfig, NodeConfig};
 use zebu_proto::quorum::Role;
 use zebu_zab::{ElectionTimes, Faults, Members, PeerConfig, Remedy, Times};
@@ -14,6 +14,40 @@ use crate::server::{self, Process, Setup, copy_of};
 pub(super) const SESSION_MS_MIN: i32 = 400;
 
 impl World {
+    /// Returns the shortest session timeout of the clients that act at random.
+    pub(super) fn session_ms_min(&self) -> u32 {
+        self.plan.mix.map_or(2000, |mix| mix.session_ms_min)
+    }
+
+    /// Returns `None` for a server that knows neither a limit for silence nor leases.
+    fn contact_times(&self, index: usize) -> Option<ContactTimes> {
+        // Shorter sessions need more pings, which would only make campaigns slower.
+        let session_ms_min = match self.plan.clients {
+            0 => SESSION_MS_MIN.unsigned_abs(),
+            _ => self.session_ms_min(),
+        };
+        let times = ContactTimes::new(
+            TICK_MS,
+            self.sync_limit_ms(),
+            session_ms_min.into(),
+            self.plan.silence_ms,
+        );
+        self.servers[index].is_current().then_some(times)
+    }
+
+    /// Starts a server, as Java if the swarm has drawn that.
+    pub(super) fn start_as_planned(&mut self, index: usize) -> Outcome<()> {
+        if self.plan.mix.is_some_and(|mix| mix.java.contains(index)) && self.servers[index].process.is_none() {
+            if !self.servers[index].was_trusted {
+                // The simulated Java server cannot create its first files.
+                self.start(index)?;
+                self.down(index, false);
+            }
+            self.servers[index].private.must_be_java = true;
+        }
+        self.start(index)
+    }
+
     pub(super) fn start(&mut self, index: usize) -> Outcome<()> {
         if self.servers[index].process.is_some() {
             return Ok(());
@@ -151,6 +185,8 @@ impl World {
         (server.was_trusted, server.process) = (true, Some(process));
         self.report.starts += 1;
         let restarted = self.checker.restarted_alone(server.sid, last, state);
+        self.note_reign(index, Epoch(0));
+        self.note_source(index, Epoch(0));
         self.trace(index, || format!("up at {last}"));
         restarted.map_err(|what| self.violation(what))?;
         self.check_meaning(index, found)?;
@@ -220,8 +256,10 @@ impl World {
     /// Kills a process. If the cause is a power failure, unsynced data may be lost.
     pub(super) fn down(&mut self, index: usize, is_power_failure: bool) {
         self.trace(index, || format!("down, power failure: {is_power_failure}"));
+        self.note_noticed_fault();
         let server = &mut self.servers[index];
         server.process = None;
+        server.source = Source::default();
         server.paused_until = 0;
         server.busy_until = 0;
         if is_power_failure {

@@ -4,14 +4,16 @@ mod clients;
 mod damage;
 mod election;
 mod faults;
+mod habits;
 mod holding;
 mod identity;
 mod implementation;
 mod keeper;
 mod lasting;
-mod leases;
 mod life;
+mod lifetimes;
 mod membership;
+mod one_holder;
 mod queue;
 mod quorum;
 mod requests;
@@ -37,9 +39,13 @@ use zebu_zab::{LearnerId, LogRead};
 
 use self::clients::Client;
 pub use self::damage::Harm;
+pub(crate) use self::faults::FaultKind;
+pub(crate) use self::habits::Habit;
 use self::implementation::Private;
 use self::lasting::Impaired;
 pub use self::lasting::Impairment;
+use self::lifetimes::Lifetimes;
+use self::one_holder::{Reign, Source};
 use self::queue::Queue;
 use self::quorum::{Link, Parcel};
 use self::room::Room;
@@ -96,6 +102,18 @@ struct Server {
     clock_ahead: u64,
     /// When the monotonic clock last jumped ahead.
     jumped_at: u64,
+    /// The end of the last pause, or of the last long piece of work.
+    woke_at: u64,
+    /// The last time at which the server was not in contact with the newest leader.
+    absent_at: u64,
+    /// The last time at which messages between the server and its leader were held up.
+    link_stalled_at: u64,
+    /// When the last write to the log becomes durable.
+    logs_at: u64,
+    /// When the server last received a tree or cut its log back.
+    reloaded_at: u64,
+    /// Where the process had its state from when it last served.
+    source: Source,
     /// Sum of all adjustments to the server's wall clock, in milliseconds. Negative if the clock was set back overall.
     wall_ahead: i64,
     /// Whether the server has ever been eligible to vote at startup. To be eligible, a server must either have its data
@@ -114,6 +132,11 @@ struct Server {
 }
 
 impl Server {
+    /// Returns whether the server follows the rules of `docs/guarantees.md`.
+    const fn is_current(&self) -> bool {
+        !self.private.is_java && !self.is_earlier_release
+    }
+
     fn new(sid: Sid, disk: SimDisk, kept: Kept) -> Self {
         Self {
             sid,
@@ -132,6 +155,12 @@ impl Server {
             lacks_memory_until: 0,
             clock_ahead: 0,
             jumped_at: 0,
+            woke_at: 0,
+            absent_at: 0,
+            link_stalled_at: 0,
+            logs_at: 0,
+            reloaded_at: 0,
+            source: Source::default(),
             wall_ahead: 0,
             was_trusted: false,
             is_gone: false,
@@ -196,6 +225,13 @@ enum Event {
     Client(usize),
     Request,
     Fault,
+    /// A later part of a fault strikes a server.
+    Strike(FaultKind, usize),
+    /// The link of a learner is reset, and again after each period.
+    Flap {
+        server: usize,
+        period_ms: u64,
+    },
     /// An operator changes the ensemble's membership.
     Change,
     /// A full disk has free space again.
@@ -244,6 +280,11 @@ pub(crate) struct World {
     /// then.
     steady_since: Option<u64>,
     room: Room,
+    reigns: BTreeMap<Epoch, Reign>,
+    lifetimes: Lifetimes,
+    /// The end of the last stall that the swarm has injected.
+    stalls_end: u64,
+    has_flapping_link: bool,
     /// Number of calls into members so far.
     acts: u64,
     checker: Checker,
@@ -304,7 +345,7 @@ impl World {
             conns: BTreeMap::new(),
             blocked: BTreeSet::new(),
             impaired: Impaired::default(),
-            link_ms: 0,
+            link_ms: plan.mix.map_or(0, |mix| mix.link_ms),
             links: BTreeMap::new(),
             clients: Vec::new(),
             lines: BTreeMap::new(),
@@ -312,6 +353,10 @@ impl World {
             operator_xid: 0,
             steady_since: None,
             room: Room::default(),
+            reigns: BTreeMap::new(),
+            lifetimes: Lifetimes::default(),
+            stalls_end: 0,
+            has_flapping_link: false,
             acts: 0,
             checker: Checker::default(),
             report: Report::default(),
@@ -332,6 +377,9 @@ impl World {
         for number in 0..plan.clients {
             world.add_client(None);
             world.clients[number].acts_alone = true;
+            if let Some(mix) = plan.mix {
+                world.draw_habits(number, mix);
+            }
         }
         world.at(500, Event::Request);
         world.at(1000, Event::Fault);
@@ -369,13 +417,14 @@ impl World {
                     .max(server.exhausted_until)
                     .max(server.lacks_memory_until)
             })
-            .max()
-            .unwrap_or(0);
+            .fold(self.stalls_end, u64::max);
         while self.now < awake {
             self.step()?;
         }
         let healed_at = self.now;
-        self.run_until(RECOVERY_MS_MAX, Self::all_serve)?;
+        // `RECOVERY_MS_MAX` includes the default `syncLimit`.
+        let longer_ms = self.sync_limit_ms().saturating_sub(SYNC_TICKS * TICK_MS);
+        self.run_until(RECOVERY_MS_MAX + longer_ms, Self::all_serve)?;
         self.report.recovery_ms = self.now - healed_at;
         Ok(())
     }
@@ -464,6 +513,10 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    const fn sync_limit_ms(&self) -> u64 {
+        self.plan.sync_ticks * TICK_MS
     }
 
     const fn has(&self, bug: Bug) -> bool {
@@ -558,6 +611,7 @@ impl World {
             return Ok(());
         };
         self.now = self.now.max(time);
+        self.check_lifetimes().map_err(|what| self.violation(what))?;
         if let Some(server) = self.handler(&event) {
             let server = &self.servers[server];
             let held_until = server.paused_until.max(server.busy_until);
@@ -578,6 +632,8 @@ impl World {
             Event::Start(_)
             | Event::Request
             | Event::Fault
+            | Event::Strike(..)
+            | Event::Flap { .. }
             | Event::Change
             | Event::Room(_)
             | Event::LowDisks
@@ -602,7 +658,7 @@ impl World {
 
     fn handle(&mut self, event: Event) -> Outcome<()> {
         match event {
-            Event::Start(server) => self.start(server),
+            Event::Start(server) => self.start_as_planned(server),
             Event::Wake(side) => {
                 self.servers[side.server].wake_at.take_if(|at| *at <= self.now);
                 self.turn(side)
@@ -644,6 +700,12 @@ impl World {
             Event::Client(client) => self.client_wakes(client),
             Event::Request => self.request(),
             Event::Fault => self.fault(),
+            Event::Strike(..) | Event::Flap { .. } if self.is_healed => Ok(()),
+            Event::Strike(kind, server) => self.strike(kind, server, server),
+            Event::Flap { server, period_ms } => {
+                self.flap(server, period_ms);
+                Ok(())
+            }
             Event::Change => self.change(),
             Event::Room(server) => {
                 self.servers[server].disk.set_capacity(None);

@@ -29,6 +29,8 @@ pub(super) struct Link {
     /// Arrival time of the last message to the learner (index 0) and to the leader (index 1). Later messages must not
     /// arrive earlier.
     last: [u64; 2],
+    /// When the learner last received a message.
+    pub(super) heard_at: u64,
     /// Packets that are held back while the leader's tree is being sent to the learner. `None` if no tree is being
     /// sent.
     after_tree: Option<Vec<Packet>>,
@@ -53,7 +55,12 @@ impl Link {
         if is_to_leader { self.leader } else { self.learner }
     }
 
-    fn is_whole(&self) -> bool {
+    /// Returns when all messages that were sent so far have arrived.
+    pub(super) fn last_arrival(&self) -> u64 {
+        self.last[0].max(self.last[1])
+    }
+
+    pub(super) fn is_whole(&self) -> bool {
         !self.is_broken && self.is_closed == [false; 2] && self.is_deaf == [false; 2]
     }
 
@@ -123,6 +130,7 @@ impl World {
             is_deaf: [false; 2],
             is_closed: [false; 2],
             last: [self.now; 2],
+            heard_at: self.now,
             after_tree: None,
             revalidating: VecDeque::new(),
             wrong: WrongLink::default(),
@@ -257,6 +265,9 @@ impl World {
         }
         if link.loses(is_to_leader, &self.impaired) {
             return Ok(());
+        }
+        if !is_to_leader {
+            link.heard_at = self.now;
         }
         if let Some((server, left)) = self.cut_after.filter(|(server, _)| *server == to.server)
             && !is_to_leader
@@ -427,6 +438,7 @@ impl World {
     }
 
     fn break_link(&mut self, id: LearnerId, is_notified: impl Fn(Side) -> bool) {
+        self.note_noticed_fault();
         let Some(link) = self.conns.get_mut(&id) else { return };
         if !std::mem::replace(&mut link.is_broken, true) {
             for side in [link.leader, link.learner]

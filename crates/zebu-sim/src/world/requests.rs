@@ -3,9 +3,12 @@
 use std::borrow::Cow;
 
 use zebu_proto::client::{AddWatchMode, CreateRequest, MultiOp, MultiRequest, Request as Record};
-use zebu_proto::{AclList, CreateMode, OpCode, RequestedAcl};
+use zebu_proto::{Acl, AclList, CreateMode, OpCode, Perms, RequestedAcl};
 
 use super::keeper::Modelled;
+
+/// The start of the paths of znodes that only a client with a login can create.
+pub(super) const PRIVATE: &str = "/private";
 
 /// The kind of request, and the expected reply.
 pub(super) enum What {
@@ -59,6 +62,17 @@ impl Request {
 
     pub(super) fn create(path: &str, mode: CreateMode, data: &[u8]) -> Self {
         Self::new(What::write(Some(data), true), &Record::Create(create(path, mode, data)))
+    }
+
+    /// Creates a znode that belongs to the users who have logged in on the connection. `unique` gives its name and data.
+    pub(super) fn create_private(unique: u64) -> Self {
+        let (path, data) = (format!("{PRIVATE}{unique:x}"), unique.to_be_bytes());
+        let acl = Acl::new(Perms::ALL, "auth", "");
+        let request = CreateRequest {
+            acl: RequestedAcl::List(AclList::new(vec![acl])),
+            ..create(&path, CreateMode::Ephemeral, &data)
+        };
+        Self::new(What::write(Some(&data), true), &Record::Create(request))
     }
 
     pub(super) fn set(path: &str, data: &[u8], version: i32) -> Self {

@@ -66,7 +66,7 @@ impl World {
         self.begin_shortage(index, ms);
     }
 
-    fn fill_memory(&mut self, index: usize, ms: u64) {
+    pub(super) fn fill_memory(&mut self, index: usize, ms: u64) {
         self.trace(index, || format!("it lacks memory for {ms} ms"));
         self.servers[index].lacks_memory_until = self.now + ms;
         self.begin_shortage(index, ms);

@@ -214,11 +214,13 @@ impl Ensemble {
 
     /// Pauses a server's process for `ms`. The process does not notice that it was paused.
     pub fn pause(&mut self, index: usize, ms: u64) {
+        self.world.note_silence(index, ms);
         self.world.servers[index].paused_until = self.world.now + ms;
     }
 
     /// Holds back for `ms` what a server and the others send to each other. Nothing is lost.
     pub fn stall_links(&mut self, index: usize, ms: u64) {
+        self.world.note_silence(index, ms);
         self.world.servers[index].unlinked_until = self.world.now + ms;
     }
 

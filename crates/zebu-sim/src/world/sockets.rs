@@ -3,6 +3,7 @@
 
 use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
 use zebu_proto::client::RequestFrame;
+use zebu_proto::{OpCode, SessionId};
 
 use super::*;
 use crate::server::{ClientEvent, Machine};
@@ -21,9 +22,19 @@ pub(super) struct Line {
     /// Whether the server's end of the connection is open.
     pub(super) is_open: bool,
     pub(super) opened_at: u64,
+    /// The session that the client resumes or was given.
+    pub(super) session: SessionId,
+    pub(super) timeout_ms: u64,
+    /// Where the server had its state from when it last served this connection.
+    pub(super) source: Source,
 }
 
 impl Line {
+    /// Returns when all that the client has sent so far reaches the machine of the server.
+    pub(super) const fn last_arrival(&self) -> u64 {
+        self.last[0]
+    }
+
     /// Returns whether this process has the connection open, with a session.
     pub(super) fn is_established_at(&self, side: Side) -> bool {
         self.is_open && self.server == side && self.socket.handle().is_some()
@@ -36,6 +47,8 @@ pub(super) enum ToServer {
     Connect(PendingConnect),
     /// Complete frames, each with its length prefix.
     Frames(Vec<u8>),
+    /// The client proves an identity.
+    LogIn,
     /// The connection has closed.
     Gone,
 }
@@ -57,6 +70,9 @@ impl World {
             last: [self.now; 2],
             is_open: true,
             opened_at: self.now,
+            session: request.session,
+            timeout_ms: request.timeout_ms.max(life::SESSION_MS_MIN).unsigned_abs().into(),
+            source: Source::default(),
         };
         self.lines.insert(conn, line);
         self.send_to_server(conn, ToServer::Connect(request));
@@ -97,6 +113,15 @@ impl World {
         while let Some((conn, epoch, to_client)) =
             self.process_of(side).and_then(|process| process.machine.outbox.pop())
         {
+            if let (ToClient::Established(response), Some(line)) = (&to_client, self.lines.get_mut(&conn)) {
+                line.session = response.session;
+                if response.read_only != Some(true) {
+                    line.source = self.servers[side.server].source;
+                }
+            }
+            if to_client.is_answer() {
+                self.note_packet(conn, ms);
+            }
             let Some(line) = self.lines.get_mut(&conn).filter(|line| line.is_open) else {
                 continue;
             };
@@ -156,8 +181,21 @@ impl World {
                 self.submit(side, |_| Some(ClientEvent::Disconnected(conn)))
             }
             _ if !is_open => Ok(()),
-            ToServer::Connect(request) => self.submit(side, |_| Some(ClientEvent::Connect(socket, request))),
-            ToServer::Frames(frames) => self.submit(side, |machine| receive(machine, &socket, frames, now)),
+            ToServer::LogIn => {
+                socket.log_in();
+                Ok(())
+            }
+            ToServer::Connect(request) => {
+                self.note_packet(conn, 0);
+                self.submit(side, |_| Some(ClientEvent::Connect(socket, request)))
+            }
+            ToServer::Frames(frames) => {
+                self.note_packet(conn, 0);
+                if RequestFrame::all(&frames).any(|frame| frame.op == OpCode::CloseSession.code()) {
+                    self.note_close(conn);
+                }
+                self.submit(side, |machine| receive(machine, &socket, frames, now))
+            }
         }
     }
 }

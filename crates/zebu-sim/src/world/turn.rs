@@ -53,6 +53,11 @@ impl World {
             stalled_ms: self.stalled_ms(index),
             sync_ms: self.sync_ms(),
             epoch_ms: self.impaired.epoch_ms(index, self.now),
+            work_ms_max: self
+                .plan
+                .mix
+                .filter(|_| !self.is_healed)
+                .map_or(0, |mix| mix.work_ms_max),
             has_room: self.servers[index].low_until <= self.now,
             is_exhausted: self.servers[index].exhausted_until > self.now,
             lacks_memory: self.servers[index].lacks_memory_until > self.now,
@@ -140,6 +145,7 @@ impl World {
             if let Step::Serving { last, .. } = step {
                 resumed_at = Some(last);
             }
+            self.checker.set_time(self.now + ms);
             self.carry_out(side, ms, step)?;
         }
         // Reuse the memory in the next call.
@@ -240,6 +246,7 @@ impl World {
             Step::EndLinks => self.close_all(side, ms),
             Step::Log => {
                 let delay = ms.max(self.stalled_ms(index)) + self.sync_ms() + self.random.between(1, 15);
+                self.servers[index].logs_at = self.now + delay;
                 self.at(delay, Event::Flush(side));
             }
             Step::ProbeDisk => {
@@ -265,10 +272,12 @@ impl World {
         let sid = self.servers[index].sid;
         let checked = match step {
             Step::Truncating(zxid) => {
+                self.servers[index].reloaded_at = self.now;
                 self.servers[index].durable.truncated(zxid);
                 Ok(())
             }
             Step::Installing(dump) => {
+                self.servers[index].reloaded_at = self.now;
                 self.servers[index].durable.truncated(Zxid::ZERO);
                 self.note_installation(index, dump);
                 Ok(())
@@ -279,6 +288,7 @@ impl World {
                 Ok(())
             }
             Step::Elected => {
+                self.note_election();
                 // Sometimes write a snapshot right after the election. The snapshot may then contain transactions that
                 // are not committed yet.
                 match self.random.once_in(3) {
@@ -298,7 +308,7 @@ impl World {
             Step::Proposed(proposals) => self.check_proposals(sid, proposals),
             Step::Committed(zxid) => self.checker.committed_by_leader(zxid).and_then(|()| {
                 let expired = self.checker.expired_by(zxid);
-                expired.map_or(Ok(()), |session| self.session_expired(session))
+                expired.map_or(Ok(()), |session| self.session_expired(session, zxid.epoch()))
             }),
             Step::Applied {
                 divergence: Some(divergence),
@@ -328,6 +338,10 @@ impl World {
                 self.servers[index].is_refilled = true;
                 self.servers[index].private.serves();
                 if is_leader {
+                    self.note_reign(index, epoch);
+                }
+                self.note_source(index, epoch);
+                if is_leader {
                     self.check_members(sid, epoch, config)?;
                     self.report.epochs += 1;
                     self.room.led_since = self.now;
@@ -340,6 +354,7 @@ impl World {
             // just removed itself from the ensemble never serves clients, but its followers may, so the checker needs
             // to know which history it committed.
             Step::HistoryAgreed { epoch, last, state } if !self.checker.knows_leader_of(epoch) => {
+                self.note_reign(index, epoch);
                 self.checker.established(epoch, sid, last, state)
             }
             Step::Acknowledged {
