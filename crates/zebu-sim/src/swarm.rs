@@ -98,7 +98,7 @@ fn with_roles(random: &mut Random, plan: Plan) -> Plan {
 fn with_settings(random: &mut Random, plan: Plan) -> Plan {
     let has_linearizable_reads = random.once_in(6);
     Plan {
-        sync_ticks: one_of(random, &[5, 10, 10, 25, 25]),
+        sync_ticks: one_of(random, &[5, 10, 10, 25, 25, 40]),
         silence_ms: one_of(random, &[None, None, None, Some(0), Some(500)]),
         hold_clients_ms: one_of(random, &[0, 300, 1000, 3000, 3000, 3000]),
         has_local_sessions: random.once_in(4),
@@ -116,7 +116,8 @@ fn with_settings(random: &mut Random, plan: Plan) -> Plan {
 }
 
 fn with_load(random: &mut Random, plan: Plan) -> Plan {
-    let has_busy_clients = random.once_in(10);
+    // Busy clients would use up the few spare zxids of the simulator during one handover.
+    let has_busy_clients = random.once_in(10) && plan.counter_end.is_none();
     let request_ms_max = one_of(random, &[25, 80, 200, 400]);
     // Runs with many requests are short, so that all seeds cost about the same.
     let faulty_ms = match has_busy_clients {
@@ -129,7 +130,7 @@ fn with_load(random: &mut Random, plan: Plan) -> Plan {
         has_prompt_clients: has_busy_clients && random.once_in(2),
         request_ms_max,
         faulty_ms,
-        fault_ms_max: faulty_ms / one_of(random, &[2, 4, 10]),
+        fault_ms_max: faulty_ms / one_of(random, &[1, 2, 4, 10]),
         ..plan
     }
 }
@@ -137,12 +138,18 @@ fn with_load(random: &mut Random, plan: Plan) -> Plan {
 fn draw_mix(random: &mut Random, plan: &Plan) -> Mix {
     let faults = one_of(random, &[1, 1, 2, 2, 3, 3, 6, 20]);
     let habits = one_of(random, &[2, 3, 5, 12]);
-    let java = one_of(random, &[0, 0, 0, 0, 0, 1, 1, 3]);
+    let java = match random.below(8) {
+        // The voters can elect a leader without these servers.
+        0 | 1 => Subset(u64::MAX << plan.voters),
+        2 => Subset::draw(random, plan.voters + plan.observers, 1),
+        3 => Subset::draw(random, plan.voters + plan.observers, 3),
+        _ => Subset::default(),
+    };
     Mix {
         faults: Subset::draw(random, FaultKind::ALL.len(), faults),
         habits: Subset::draw(random, Habit::ALL.len(), habits),
         habit_once_in: one_of(random, &[2, 6, 20]),
-        java: Subset::draw(random, plan.voters + plan.observers, java),
+        java,
         session_ms_min: one_of(random, &[800, 2000, 2000, 2000]),
         has_late_messages: random.once_in(4),
         link_ms: if random.once_in(8) { random.below(80) } else { 0 },

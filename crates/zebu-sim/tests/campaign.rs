@@ -42,10 +42,22 @@ fn plan(name: &str) -> Plan {
 
 #[test]
 fn invariants_hold_in_the_swarm() {
-let total = campaign("swarm", 800);
-for count in [total.java_starts, total.repairs, total.changes, total.refused, total.held, total.repeated, total.expirations, total.linearizable_reads, total.keeper_replies, total.open_batches, total.portions] {
-assert!(count > 100, "{total:?}");
-}
+    let total = campaign("swarm", 800);
+    for count in [
+        total.java_starts,
+        total.repairs,
+        total.changes,
+        total.refused,
+        total.held,
+        total.repeated,
+        total.expirations,
+        total.linearizable_reads,
+        total.keeper_replies,
+        total.open_batches,
+        total.portions,
+    ] {
+        assert!(count > 100, "{total:?}");
+    }
 }
 
 #[test]
@@ -77,8 +89,8 @@ fn invariants_hold_with_seven_servers() {
 
 #[test]
 fn invariants_hold_with_damaged_files() {
-let total = campaign("damaged", 20);
-assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
+    let total = campaign("damaged", 20);
+    assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
 }
 
 #[test]
@@ -148,14 +160,14 @@ fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
 
 #[test]
 fn connections_outlive_changes_of_leader() {
-let total = campaign("held", 100);
-assert!(total.held > 500 && total.hand_overs > 100, "{total:?}");
+    let total = campaign("held", 100);
+    assert!(total.held > 500 && total.hand_overs > 100, "{total:?}");
 }
 
 #[test]
 fn writes_in_flight_outlive_changes_of_leader() {
-let total = campaign("writing", 200);
-assert!(total.repeated > 200, "{total:?}");
+    let total = campaign("writing", 200);
+    assert!(total.repeated > 200, "{total:?}");
 }
 
 #[test]
@@ -168,12 +180,7 @@ fn invariants_hold_with_queues_and_shortcuts() {
 
 #[test]
 fn invariants_hold_while_batches_wait_for_clients() {
-    for (name, seeds) in [
-        
-        ("gathering-changing", 15),
-        
-        ("gathering-alone", 15),
-    ] {
+    for (name, seeds) in [("gathering-changing", 15), ("gathering-alone", 15)] {
         let total = campaign(name, seeds);
         assert!(total.open_batches > seeds * 20, "{total:?}");
     }
@@ -254,7 +261,7 @@ fn previously_failing_seeds_pass() {
 fn runs_are_deterministic() {
     for seed in 7..12 {
         assert_eq!(run(seed, Plan::default()), run(seed, Plan::default()));
-assert_eq!(run(seed, plan("swarm")), run(seed, plan("swarm")));
+        assert_eq!(run(seed, plan("swarm")), run(seed, plan("swarm")));
     }
 }
 

@@ -51,8 +51,8 @@ pub(crate) enum FaultKind {
 }
 
 impl FaultKind {
-    /// The kinds from which the swarm draws. Freezes are listed twice, because most rules for sessions are about them.
-    pub(crate) const ALL: [Self; 25] = [
+    /// The kinds from which the swarm draws. Faults that test the timers of sessions are listed more often.
+    pub(crate) const ALL: [Self; 30] = [
         Self::Crash,
         Self::Outage,
         Self::CrashInWrite,
@@ -70,8 +70,13 @@ impl FaultKind {
         Self::LeaderChange,
         Self::LeaderFreeze,
         Self::LeaderFreeze,
+        Self::LeaderFreeze,
+        Self::LeaderFreeze,
+        Self::LeaderFreeze,
         Self::StalledServer,
         Self::StalledLink,
+        Self::FlappingLink,
+        Self::FlappingLink,
         Self::FlappingLink,
         Self::StallThenKill,
         Self::DoubleCrash,
@@ -118,7 +123,9 @@ impl World {
         if self.plan.has_leader_changes && !self.random.once_in(4) {
             return self.change_leader(one);
         }
-        if self.plan.has_damage && self.random.once_in(2) {
+        // A known limit: observer masters refuse an observer whose `acceptedEpoch` was raised, until the ensemble has that epoch.
+        let has_master = self.plan.has_observer_masters && one >= self.plan.voters;
+        if self.plan.has_damage && !has_master && self.random.once_in(2) {
             self.damage_files(one);
             return Ok(());
         }
@@ -199,6 +206,8 @@ impl World {
                 self.at(delay, Event::Start(one));
             }
             FaultKind::Stop => return self.end(one),
+            // A server whose list of members is out of date may not know that the others can repair it.
+            FaultKind::LostLog if self.is_dynamic() => {}
             FaultKind::LostLog => self.lose_log(one),
             FaultKind::LeaderChange => return self.change_leader(one),
             FaultKind::LeaderFreeze => {
@@ -230,6 +239,8 @@ impl World {
             }
             FaultKind::Shortage => {
                 let ms = self.draw_duration_ms();
+                // The leader learns of the end with the next ping.
+                self.stalls_end = self.stalls_end.max(self.now + ms + 2 * TICK_MS);
                 one_of(&mut self.random, &[Self::exhaust, Self::fill, Self::fill_memory])(self, one, ms);
             }
             FaultKind::Impairment => {

@@ -9,6 +9,8 @@ use crate::swarm::{Mix, one_of};
 
 /// The ephemeral znode for which clients compete.
 const LOCK: &str = "/lock";
+/// A polling client sends its next read after this time, even without an answer.
+const IMPATIENCE_MS: u64 = 400;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Habit {
@@ -16,6 +18,8 @@ pub(crate) enum Habit {
     Wanders,
     /// Reads the lock all the time, and takes the lock when it is free.
     Polls,
+    /// Like `Polls`, but does nothing else, except for one change of its timeout. No write holds up its reads.
+    Holds,
     /// Sends no ordinary requests.
     Idles,
     /// Vanishes without a FIN. A new client takes its place.
@@ -33,11 +37,12 @@ pub(crate) enum Habit {
 }
 
 impl Habit {
-    /// Polling is listed twice, because only reads show a second holder.
-    pub(crate) const ALL: [Self; 10] = [
+    /// Holding is listed twice, because a second holder is the rarest thing to see.
+    pub(crate) const ALL: [Self; 11] = [
         Self::Wanders,
         Self::Polls,
-        Self::Polls,
+        Self::Holds,
+        Self::Holds,
         Self::Idles,
         Self::Dies,
         Self::Dozes,
@@ -52,7 +57,15 @@ impl World {
     pub(super) fn draw_habits(&mut self, number: usize, mix: Mix) {
         let mut habits = mix.habits.of(&Habit::ALL);
         habits.retain(|_| !self.random.once_in(3));
+        if habits.contains(&Habit::Holds) && !self.random.once_in(3) {
+            habits = vec![Habit::Holds];
+            habits.extend(self.random.once_in(2).then_some(Habit::ChangesTimeout));
+        } else {
+            habits.retain(|habit| *habit != Habit::Holds);
+        }
         self.clients[number].habits = habits;
+        // Observers begin to serve later than voters, and should get clients too.
+        self.clients[number].silent_until = self.now + self.random.below(2000);
     }
 
     pub(super) fn draw_timeout_ms(&mut self) -> i32 {
@@ -62,7 +75,10 @@ impl World {
     /// Lets a connected client do one thing.
     pub(super) fn act_by_habit(&mut self, number: usize, mix: Mix) {
         let habits = &self.clients[number].habits;
-        if !habits.is_empty() && self.random.once_in(mix.habit_once_in) {
+        if let [Habit::Holds, ..] = habits[..] {
+            let habit = self.clients[number].habits.drain(1..).next();
+            self.follow(number, habit.unwrap_or(Habit::Holds));
+        } else if !habits.is_empty() && self.random.once_in(mix.habit_once_in) {
             let habit = one_of(&mut self.random, habits);
             self.follow(number, habit);
         } else if habits.contains(&Habit::Wanders) {
@@ -76,11 +92,11 @@ impl World {
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
         match habit {
-            Habit::Wanders | Habit::Idles => {}
-            Habit::Polls => {
+            Habit::Polls | Habit::Holds if self.checker.node_is_absent(LOCK) => {
                 let data = self.random.next().to_be_bytes();
                 self.ask(number, vec![Request::create(LOCK, CreateMode::Ephemeral, &data)]);
             }
+            Habit::Wanders | Habit::Idles | Habit::Polls | Habit::Holds => {}
             Habit::Dies => self.replace_client(number),
             Habit::Dozes => {
                 let timeout_ms = u64::from(client.timeout_ms.unsigned_abs());
@@ -142,7 +158,12 @@ impl World {
         if !self.has_clients || !matches!(client.state, State::Open(_)) {
             return;
         }
-        if std::mem::take(&mut client.reads_next) || client.habits.contains(&Habit::Polls) && !client.waits() {
+        let polls = client
+            .habits
+            .iter()
+            .any(|habit| matches!(habit, Habit::Polls | Habit::Holds));
+        let is_due = !client.waits() || self.now >= client.sent_at + IMPATIENCE_MS;
+        if std::mem::take(&mut client.reads_next) || polls && is_due {
             self.ask(number, vec![Request::exists(LOCK, false)]);
         }
     }

@@ -224,11 +224,12 @@ impl World {
 
     fn kept_until(&self, packet: &LastPacket, restarted_at: u64) -> u64 {
         let (server, from) = (&self.servers[packet.server], packet.at.max(restarted_at));
-        if server.absent_at.max(server.source.since) + CHECK_MS < from {
-            return from + packet.timeout_ms;
-        }
-        let stall_ms = (server.link_stalled_at + STALL_MS).saturating_sub(from);
-        from + limit_after_fault_ms(packet.timeout_ms) + stall_ms.min(self.sync_limit_ms())
+        // The longer limit applies to the packets up to the last fault.
+        let faulty_at = from.min(server.absent_at.max(server.source.since) + CHECK_MS);
+        let stall_ms = (server.link_stalled_at + STALL_MS)
+            .saturating_sub(faulty_at)
+            .min(self.sync_limit_ms());
+        (from + packet.timeout_ms).max(faulty_at + limit_after_fault_ms(packet.timeout_ms) + stall_ms)
     }
 
     fn check_closes(&mut self) -> Result<(), String> {

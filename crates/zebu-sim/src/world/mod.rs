@@ -382,7 +382,8 @@ impl World {
             }
         }
         world.at(500, Event::Request);
-        world.at(1000, Event::Fault);
+        let calm_ms = plan.mix.map_or(0, |_| world.random.below(plan.faulty_ms / 3));
+        world.at(1000 + calm_ms, Event::Fault);
         if plan.change_ms_max.is_some() {
             world.at(1500, Event::Change);
         }
