@@ -109,8 +109,8 @@ impl World {
                 self.hang_up(number);
                 self.replace_client(number);
             }
-            // The simulated login is no frame, so it would overtake the frames that wait behind a linearizable read.
-            Habit::LogsIn if self.plan.has_linearizable_reads && client.waits() => {}
+            // The simulated login is no frame, so it would overtake the frames that wait behind an unconfirmed read.
+            Habit::LogsIn if client.waits() => {}
             Habit::LogsIn => {
                 self.create_private(number);
                 self.send_to_server(conn, ToServer::LogIn);
