@@ -109,9 +109,14 @@ impl Socket {
         (admitted, !kept.is_empty())
     }
 
+    /// Returns whether requests wait for a confirmation. A real server does not read the socket meanwhile.
+    pub(crate) fn keeps_requests(&self) -> bool {
+        !self.0.gated.borrow().kept.is_empty()
+    }
+
     /// Returns whether requests are kept although their confirmation is complete.
     fn may_resume(&self) -> bool {
-        self.is_idle() && !self.0.gated.borrow().kept.is_empty()
+        self.is_idle() && self.keeps_requests()
     }
 
     /// Returns this connection's session, if it has one.

@@ -175,7 +175,11 @@ impl World {
             for (name, harm) in harms.iter().cloned() {
                 harm.apply(&damaged, &name);
             }
-            if is_harmless_or_visible(&intact, &damaged) {
+            // As with Java, an observer with a raised `acceptedEpoch` stays out until the ensemble reaches that epoch.
+            let epochs = [&files, &files_of(&damaged)].map(|files| number(files, "acceptedEpoch"));
+            let is_kept_out =
+                index >= self.plan.voters && matches!(epochs, [Number::Is(was), Number::Is(now)] if was < now);
+            if is_harmless_or_visible(&intact, &damaged) && !is_kept_out {
                 self.trace(index, || format!("is damaged: {:.300}", format!("{harms:?}")));
                 self.servers[index].disk = damaged;
                 return self.note_damage(index);

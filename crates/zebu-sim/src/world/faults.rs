@@ -123,9 +123,7 @@ impl World {
         if self.plan.has_leader_changes && !self.random.once_in(4) {
             return self.change_leader(one);
         }
-        // A known limit: observer masters refuse an observer whose `acceptedEpoch` was raised, until the ensemble has that epoch.
-        let has_master = self.plan.has_observer_masters && one >= self.plan.voters;
-        if self.plan.has_damage && !has_master && self.random.once_in(2) {
+        if self.plan.has_damage && self.random.once_in(2) {
             self.damage_files(one);
             return Ok(());
         }

@@ -27,6 +27,10 @@ pub(super) struct Line {
     pub(super) timeout_ms: u64,
     /// Where the server had its state from when it last served this connection.
     pub(super) source: Source,
+    /// Whether a `closeSession` has arrived that the server has not read yet.
+    has_unread_close: bool,
+    /// Whether the end of the connection has arrived behind requests that wait.
+    has_unread_end: bool,
 }
 
 impl Line {
@@ -73,6 +77,8 @@ impl World {
             session: request.session,
             timeout_ms: request.timeout_ms.max(life::SESSION_MS_MIN).unsigned_abs().into(),
             source: Source::default(),
+            has_unread_close: false,
+            has_unread_end: false,
         };
         self.lines.insert(conn, line);
         self.send_to_server(conn, ToServer::Connect(request));
@@ -174,6 +180,10 @@ impl World {
             format!("hears from {conn:?} of session {:?}: {said:?}", socket.session())
         });
         match said {
+            ToServer::Gone if is_open && socket.keeps_requests() => {
+                self.lines.entry(conn).and_modify(|line| line.has_unread_end = true);
+                Ok(())
+            }
             ToServer::Gone => {
                 if let Some(line) = self.lines.get_mut(&conn) {
                     line.is_open = false;
@@ -191,11 +201,27 @@ impl World {
             }
             ToServer::Frames(frames) => {
                 self.note_packet(conn, 0);
-                if RequestFrame::all(&frames).any(|frame| frame.op == OpCode::CloseSession.code()) {
-                    self.note_close(conn);
-                }
-                self.submit(side, |machine| receive(machine, &socket, frames, now))
+                let closes = RequestFrame::all(&frames).any(|frame| frame.op == OpCode::CloseSession.code());
+                self.submit(side, |machine| receive(machine, &socket, frames, now))?;
+                self.read_rest(conn, closes);
+                Ok(())
             }
+        }
+    }
+
+    /// Lets a server see a `closeSession` and the end of a connection, once no earlier request waits.
+    fn read_rest(&mut self, conn: ConnId, closes: bool) {
+        let Some(line) = self.lines.get_mut(&conn) else { return };
+        line.has_unread_close |= closes;
+        if line.socket.keeps_requests() {
+            return;
+        }
+        let ends = std::mem::take(&mut line.has_unread_end);
+        if std::mem::take(&mut line.has_unread_close) {
+            self.note_close(conn);
+        }
+        if ends {
+            self.at(0, Event::ClientSends(conn, ToServer::Gone));
         }
     }
 }
