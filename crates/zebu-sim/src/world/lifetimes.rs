@@ -112,6 +112,14 @@ impl World {
         }
     }
 
+    /// Records that a server is out of contact with its observer master, if it has one. The leader cannot tell the sessions
+    /// of a master from those of its observers, so all get the longer limit while the observer may still have clients.
+    pub(super) fn note_observer_missed(&mut self, index: usize) {
+        if let Some(master) = self.servers[index].master {
+            self.servers[master].misses_observer_until = self.now + 2 * self.sync_limit_ms() + GRACE_MS;
+        }
+    }
+
     /// Returns the leader of the newest epoch, if it still serves.
     pub(super) fn newest_leader(&self) -> Option<usize> {
         let (epoch, reign) = self.reigns.last_key_value()?;
@@ -179,6 +187,7 @@ impl World {
         for index in 0..self.servers.len() {
             if !leader.is_some_and(|leader| self.is_in_contact(index, leader)) {
                 self.servers[index].absent_at = self.now;
+                self.note_observer_missed(index);
             }
             if self.is_stalled(index) {
                 self.servers[index].link_stalled_at = self.now;
@@ -225,7 +234,14 @@ impl World {
     fn kept_until(&self, packet: &LastPacket, restarted_at: u64) -> u64 {
         let (server, from) = (&self.servers[packet.server], packet.at.max(restarted_at));
         // The longer limit applies to the packets up to the last fault.
-        let faulty_at = from.min(server.absent_at.max(server.source.since) + CHECK_MS);
+        let master = server.master.map_or(server, |master| &self.servers[master]);
+        let faulty_at = from.min(
+            server
+                .absent_at
+                .max(master.misses_observer_until)
+                .max(server.source.since)
+                + CHECK_MS,
+        );
         let stall_ms = (server.link_stalled_at + STALL_MS)
             .saturating_sub(faulty_at)
             .min(self.sync_limit_ms());

@@ -110,6 +110,10 @@ struct Server {
     link_stalled_at: u64,
     /// When the last write to the log becomes durable.
     logs_at: u64,
+    /// The observer master from which the server last served.
+    master: Option<usize>,
+    /// Until when this observer master counts as cut off, because it has lost an observer.
+    misses_observer_until: u64,
     /// When the server last received a tree or cut its log back.
     reloaded_at: u64,
     /// Where the process had its state from when it last served.
@@ -159,6 +163,8 @@ impl Server {
             absent_at: 0,
             link_stalled_at: 0,
             logs_at: 0,
+            master: None,
+            misses_observer_until: 0,
             reloaded_at: 0,
             source: Source::default(),
             wall_ahead: 0,
