@@ -211,7 +211,7 @@ impl World {
             // The commit of a request counts as its answer, which may have been lost with the connection.
             let restarted_at = self.lifetimes.unled_at.max(led_since).max(open.written_at);
             let is_over = |end: u64| self.now > end + TICK_MS + NEWS_MS;
-            if !is_over(restarted_at + open.timeout_ms) {
+            if !is_over(restarted_at + open.timeout_ms) || !is_over(self.lifetimes.unled_at + TIMEOUT_MS_MIN) {
                 continue;
             }
             let packets = || self.lifetimes.packets_of(*session).map(|(_, packet)| packet);
