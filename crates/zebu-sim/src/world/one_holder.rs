@@ -148,7 +148,7 @@ impl World {
             && self.has_current_leader(Some(epoch))
             && !self.may_have_jumped_over(epoch, session, self.now);
         // A paused server cannot close anything.
-        let is_paused = server.paused_until.max(server.busy_until) + TICK_MS >= self.now;
+        let is_paused = server.paused_until.max(server.woke_at) + TICK_MS >= self.now || server.busy_until > self.now;
         if !is_promised || was_silent || is_paused {
             return Ok(());
         }
