@@ -20,7 +20,7 @@ pub(crate) struct Socket(Rc<Inner>);
 
 struct Inner {
     id: ConnId,
-    ids: Arc<[Id]>,
+    ids: RefCell<Arc<[Id]>>,
     session: RefCell<Option<Arc<SessionHandle>>>,
     /// Number of requests that the server has received but not answered yet.
     in_flight: Cell<usize>,
@@ -44,7 +44,7 @@ impl Connection for Socket {
     }
 
     fn ids(&self) -> Arc<[Id]> {
-        self.0.ids.clone()
+        self.0.ids.borrow().clone()
     }
 
     fn session(&self) -> SessionId {
@@ -64,13 +64,19 @@ impl Socket {
     pub(crate) fn new(id: ConnId, has_gate: bool) -> Self {
         Self(Rc::new(Inner {
             id,
-            ids: [Id::new("ip", "127.0.0.1")].into(),
+            ids: RefCell::new([Id::new("ip", "127.0.0.1")].into()),
             session: RefCell::new(None),
             in_flight: Cell::new(0),
             keeper_offer: Cell::default(),
             has_gate,
             gated: RefCell::default(),
         }))
+    }
+
+    /// Adds the identity of a user, as an `auth` request does on the thread of its connection.
+    pub(crate) fn log_in(&self) {
+        let address = self.ids()[0].clone();
+        self.0.ids.replace([address, Id::new("digest", "user:hash")].into());
     }
 
     pub(crate) fn has_gate(&self) -> bool {
@@ -103,9 +109,14 @@ impl Socket {
         (admitted, !kept.is_empty())
     }
 
+    /// Returns whether requests wait for a confirmation. A real server does not read the socket meanwhile.
+    pub(crate) fn keeps_requests(&self) -> bool {
+        !self.0.gated.borrow().kept.is_empty()
+    }
+
     /// Returns whether requests are kept although their confirmation is complete.
     fn may_resume(&self) -> bool {
-        self.is_idle() && !self.0.gated.borrow().kept.is_empty()
+        self.is_idle() && self.keeps_requests()
     }
 
     /// Returns this connection's session, if it has one.
@@ -134,6 +145,17 @@ pub(crate) enum ToClient {
     Established(ConnectResponse),
     /// The server closes the connection.
     Closed,
+}
+
+impl ToClient {
+    /// Returns whether this output answers a packet of the client.
+    pub(crate) fn is_answer(&self) -> bool {
+        match self {
+            Self::Bytes(bytes) => bytes.get(4..8) != Some(&Xid::NOTIFICATION.0.to_be_bytes()),
+            Self::Established(_) => true,
+            Self::Closed => false,
+        }
+    }
 }
 
 /// A server's output to all its clients, in order.

@@ -3,6 +3,7 @@
 
 use zebu_node::{After, ClientRequests, Connection, Now, PendingConnect, Reader, Rope, needs_node};
 use zebu_proto::client::RequestFrame;
+use zebu_proto::{OpCode, SessionId};
 
 use super::*;
 use crate::server::{ClientEvent, Machine};
@@ -21,9 +22,23 @@ pub(super) struct Line {
     /// Whether the server's end of the connection is open.
     pub(super) is_open: bool,
     pub(super) opened_at: u64,
+    /// The session that the client resumes or was given.
+    pub(super) session: SessionId,
+    pub(super) timeout_ms: u64,
+    /// Where the server had its state from when it last served this connection.
+    pub(super) source: Source,
+    /// Whether a `closeSession` has arrived that the server has not read yet.
+    has_unread_close: bool,
+    /// Whether the end of the connection has arrived behind requests that wait.
+    has_unread_end: bool,
 }
 
 impl Line {
+    /// Returns when all that the client has sent so far reaches the machine of the server.
+    pub(super) const fn last_arrival(&self) -> u64 {
+        self.last[0]
+    }
+
     /// Returns whether this process has the connection open, with a session.
     pub(super) fn is_established_at(&self, side: Side) -> bool {
         self.is_open && self.server == side && self.socket.handle().is_some()
@@ -36,6 +51,8 @@ pub(super) enum ToServer {
     Connect(PendingConnect),
     /// Complete frames, each with its length prefix.
     Frames(Vec<u8>),
+    /// The client proves an identity.
+    LogIn,
     /// The connection has closed.
     Gone,
 }
@@ -57,6 +74,11 @@ impl World {
             last: [self.now; 2],
             is_open: true,
             opened_at: self.now,
+            session: request.session,
+            timeout_ms: request.timeout_ms.max(life::SESSION_MS_MIN).unsigned_abs().into(),
+            source: Source::default(),
+            has_unread_close: false,
+            has_unread_end: false,
         };
         self.lines.insert(conn, line);
         self.send_to_server(conn, ToServer::Connect(request));
@@ -97,6 +119,15 @@ impl World {
         while let Some((conn, epoch, to_client)) =
             self.process_of(side).and_then(|process| process.machine.outbox.pop())
         {
+            if let (ToClient::Established(response), Some(line)) = (&to_client, self.lines.get_mut(&conn)) {
+                line.session = response.session;
+                if response.read_only != Some(true) {
+                    line.source = self.servers[side.server].source;
+                }
+            }
+            if to_client.is_answer() {
+                self.note_packet(conn, ms);
+            }
             let Some(line) = self.lines.get_mut(&conn).filter(|line| line.is_open) else {
                 continue;
             };
@@ -149,6 +180,10 @@ impl World {
             format!("hears from {conn:?} of session {:?}: {said:?}", socket.session())
         });
         match said {
+            ToServer::Gone if is_open && socket.keeps_requests() => {
+                self.lines.entry(conn).and_modify(|line| line.has_unread_end = true);
+                Ok(())
+            }
             ToServer::Gone => {
                 if let Some(line) = self.lines.get_mut(&conn) {
                     line.is_open = false;
@@ -156,8 +191,37 @@ impl World {
                 self.submit(side, |_| Some(ClientEvent::Disconnected(conn)))
             }
             _ if !is_open => Ok(()),
-            ToServer::Connect(request) => self.submit(side, |_| Some(ClientEvent::Connect(socket, request))),
-            ToServer::Frames(frames) => self.submit(side, |machine| receive(machine, &socket, frames, now)),
+            ToServer::LogIn => {
+                socket.log_in();
+                Ok(())
+            }
+            ToServer::Connect(request) => {
+                self.note_packet(conn, 0);
+                self.submit(side, |_| Some(ClientEvent::Connect(socket, request)))
+            }
+            ToServer::Frames(frames) => {
+                self.note_packet(conn, 0);
+                let closes = RequestFrame::all(&frames).any(|frame| frame.op == OpCode::CloseSession.code());
+                self.submit(side, |machine| receive(machine, &socket, frames, now))?;
+                self.read_rest(conn, closes);
+                Ok(())
+            }
+        }
+    }
+
+    /// Lets a server see a `closeSession` and the end of a connection, once no earlier request waits.
+    fn read_rest(&mut self, conn: ConnId, closes: bool) {
+        let Some(line) = self.lines.get_mut(&conn) else { return };
+        line.has_unread_close |= closes;
+        if line.socket.keeps_requests() {
+            return;
+        }
+        let ends = std::mem::take(&mut line.has_unread_end);
+        if std::mem::take(&mut line.has_unread_close) {
+            self.note_close(conn);
+        }
+        if ends {
+            self.at(0, Event::ClientSends(conn, ToServer::Gone));
         }
     }
 }
