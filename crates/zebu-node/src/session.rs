@@ -9,7 +9,7 @@ use zebu_proto::{Millis, SessionId};
 
 use crate::expiry::Expiry;
 use crate::lease::SessionLease;
-use crate::node::LearnerKey;
+use crate::node::{LearnerKey, Owner};
 
 /// A session's timeout, last activity and closing flag. Shared between the `Node` and the code that reads from the
 /// session's connection.
@@ -133,8 +133,8 @@ struct Tracked {
     bucket: u64,
     /// See [`Expiry::kept_until`].
     kept_until: Millis,
-    /// The learner on which the client was last active.
-    reporter: Option<LearnerKey>,
+    /// The server on which the client was last active. A new leader does not know it.
+    server: Option<Owner>,
 }
 
 impl Tracked {
@@ -207,7 +207,7 @@ impl SessionTracker {
                 handle,
                 bucket,
                 kept_until: Millis(0),
-                reporter: None,
+                server: None,
             },
         );
     }
@@ -226,7 +226,7 @@ impl SessionTracker {
             .sessions
             .get_mut(&session)
             .filter(|tracked| !tracked.handle.is_closing())?;
-        tracked.reporter = None;
+        tracked.server = Some(Owner::Here);
         let handle = tracked.handle.clone();
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
@@ -236,14 +236,14 @@ impl SessionTracker {
         Some(handle)
     }
 
-    /// Records a learner's report that `remaining_ms` of a session's timeout are left.
-    pub(crate) fn reported(&mut self, session: SessionId, learner: LearnerKey, remaining_ms: u64, now: Millis) {
+    /// Records a learner's report that `remaining_ms` of a session's timeout are left. Its client is on `server`.
+    pub(crate) fn reported(&mut self, session: SessionId, server: Owner, remaining_ms: u64, now: Millis) {
         let Some(tracked) = self.sessions.get_mut(&session) else {
             return;
         };
         // A server that still has an abandoned connection reports older activity.
-        if tracked.reporter.is_none() || now.plus(remaining_ms) >= tracked.handle.deadline() {
-            tracked.reporter = Some(learner);
+        if tracked.server.is_none() || now.plus(remaining_ms) >= tracked.handle.deadline() {
+            tracked.server = Some(server);
         }
         tracked.prolong(tracked.expiry().reported(remaining_ms, now));
     }
@@ -309,7 +309,10 @@ impl SessionTracker {
             // The client may have been active since the session was put in this expiry bucket, because activity does
             // not move sessions between buckets. If the deadline has been extended, move the session to its new bucket
             // now.
-            let unheard_since = tracked.reporter.and_then(|learner| self.unheard.get(&learner).copied());
+            let unheard_since = match tracked.server {
+                Some(Owner::Learner(learner)) => self.unheard.get(&learner).copied(),
+                Some(Owner::Here) | None => None,
+            };
             let expiry = tracked.expiry();
             if bucket_end(expiry.deadline(unheard_since), self.tick_ms) > now {
                 // A session that lives only by grace is examined at each tick, because its server may be heard again.

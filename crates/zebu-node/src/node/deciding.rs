@@ -141,8 +141,8 @@ impl Deciding {
         clients.handshakes.cancel(session, outputs);
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
         clients.sessions.renew(session, timeout_ms, now.mono)?;
-        if let Owner::Learner(learner) = owner {
-            clients.sessions.reported(session, learner, timeout_ms, now.mono);
+        if owner != Owner::Here {
+            clients.sessions.reported(session, owner, timeout_ms, now.mono);
         }
         clients.close(session, outputs);
         common.closes.forget(session);

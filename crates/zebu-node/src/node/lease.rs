@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use zebu_proto::{Millis, SessionId};
 
 use super::hold_report::Loss;
-use super::{LearnerKey, Node, Now};
+use super::{LearnerKey, Node, Now, Owner};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::expiry::Expiry;
 use crate::read::Replica;
@@ -48,8 +48,11 @@ impl<C: Connection> Node<C> {
     /// Records a learner's report that `remaining_ms` of a session's timeout are left. Returns `false` if the report comes
     /// too late, and the learner cannot know that yet: the end of the session is decided, but not applied.
     pub fn active_on_learner(&mut self, learner: LearnerKey, session: SessionId, remaining_ms: u64, now: Now) -> bool {
+        // A move to a learner would have closed the connection to this server.
+        let here = self.common.clients.of_session(session);
+        let server = here.map_or(Owner::Learner(learner), |_| Owner::Here);
         let sessions = &mut self.common.clients.sessions;
-        sessions.reported(session, learner, remaining_ms, now.mono);
+        sessions.reported(session, server, remaining_ms, now.mono);
         sessions.handle(session).is_none_or(|handle| !handle.is_closing())
     }
 

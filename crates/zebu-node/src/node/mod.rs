@@ -148,7 +148,7 @@ pub struct LearnerKey(pub u64);
 ///
 /// Source: `SessionTrackerImpl.checkSession`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Owner {
+pub(crate) enum Owner {
     /// This server.
     Here,
     Learner(LearnerKey),

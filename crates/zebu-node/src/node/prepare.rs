@@ -175,7 +175,10 @@ impl Deciding {
                     self.create_session(common, session, timeout_ms, None, now);
                 }
                 let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
-                common.clients.sessions.reported(session, learner, timeout_ms, now.mono);
+                common
+                    .clients
+                    .sessions
+                    .reported(session, asked_by, timeout_ms, now.mono);
                 return Ok(());
             }
             // As in Java, a client may close its session through any server. But a connection that Java would have closed
