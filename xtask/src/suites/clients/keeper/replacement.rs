@@ -82,7 +82,8 @@ impl Run<'_> {
         self.replace(self.leader, Product::Zebu)
     }
 
-    /// Kills zebu leaders until the member at `java` leads, and checks which connections the third member keeps.
+    /// Kills zebu leaders until the member at `java` leads, and checks that the third member closes its connections.
+    /// Java is part of the quorum, so no winner can vouch that no move of a session was forgotten.
     fn let_java_lead(&mut self, java: usize) -> Result<()> {
         for _ in 0..ELECTIONS_MAX {
             let (old, follower) = (self.leader, self.ensemble.clients()[3 - java - self.leader]);
@@ -93,21 +94,20 @@ impl Run<'_> {
             offered.must(&Op::Get("/keeper/feature_flags".into()))?;
             self.kill(old)?;
             let leader = self.ensemble.wait_for_leader(PATIENCE)?;
-            let sync = Op::Sync("/".into());
-            ordinary.must(&sync).context("an ordinary connection was not held")?;
-            match (offered.call(&sync), leader == java) {
-                (Ok(_), false) => {}
-                (Err(error), true) if !client::is_hang(&error) && !client::is_nonsense(&error) => {}
-                (other, _) => bail!(
-                    "under server {}, the connection that was offered writes got {other:?}",
-                    leader + 1
-                ),
+            for (what, session) in [("was offered writes", &mut offered), ("is ordinary", &mut ordinary)] {
+                match session.call(&Op::Sync("/".into())) {
+                    Err(error) if !client::is_hang(&error) && !client::is_nonsense(&error) => {}
+                    other => bail!("under server {}, the connection that {what} got {other:?}", leader + 1),
+                }
+                let ticket = session.ticket();
+                let resume = || Ok(Session::renew(follower, ticket, 0)?);
+                let resumed = self.ensemble.until("the third member serves", PATIENCE, resume)?;
+                resumed.context("a session has ended with its connection")?.close()?;
             }
             self.restart(old, Product::Zebu)?;
             if leader == java {
-                self.context.announce(
-                    "under the Java leader, the connection that was offered writes was closed, and another stayed",
-                );
+                self.context
+                    .announce("under the Java leader, the connections were closed, and their sessions stayed");
                 return Ok(());
             }
         }
