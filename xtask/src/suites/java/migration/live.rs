@@ -1,9 +1,12 @@
-//! Migrates a Java ensemble to zebu and back under load, one server at a time, keeping the same data directories.
-//! Clients may lose connections but must not notice anything else.
+//! Migrates an ensemble from Java or an older zebu to this zebu and back under load, one server at a time, keeping the
+//! same data directories. Clients may lose connections but must not notice anything else.
 //!
 //! Follows the migration guide (`docs/migration.md`): each server must be synchronized and serving clients before the
 //! next one is stopped, and the leader is replaced last.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -42,14 +45,45 @@ const ENDS: Habits = Habits {
 /// Number of requests that clients must complete before the next server is restarted.
 const REQUESTS: u64 = 600;
 
-/// Runs the migration with this Java release, and prints how each step affected clients. Returns the faults found.
+/// What a server runs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Release<'a> {
+    Java(JavaVersion),
+    /// A name for the table, and the full path of the program.
+    Zebu(&'a str, &'a Path),
+}
+
+impl Release<'_> {
+    fn name(self) -> String {
+        match self {
+            Self::Java(version) => Product::Java(version).name(),
+            Self::Zebu(name, _) => name.to_owned(),
+        }
+    }
+
+    /// Returns the product to start. For zebu, first points `link`, by which all members start zebu, to this release.
+    fn install(self, link: &Path) -> Result<Product> {
+        match self {
+            Self::Java(version) => Ok(Product::Java(version)),
+            Self::Zebu(_, program) => {
+                let next = link.with_extension("next");
+                symlink(program, &next)?;
+                fs::rename(next, link)?;
+                Ok(Product::Zebu)
+            }
+        }
+    }
+}
+
+/// Migrates from the first release to the second and back, and prints how each step affected clients.
+/// Returns the faults found.
 ///
 /// # Errors
 /// When the ensemble does not start serving clients, or clients make no progress.
 pub(super) fn run(
     context: &Context,
     loader: &Loader,
-    version: JavaVersion,
+    releases: [Release<'_>; 2],
     seed: u64,
     dir: &Path,
 ) -> Result<Vec<String>> {
@@ -67,10 +101,11 @@ pub(super) fn run(
         },
         ..Setup::default()
     };
-    let java = Product::Java(version);
+    let link = dir.join("zebu");
+    let workspace = context.workspace().with_zebu_binary(link.clone());
     let places = Place::loopback_free(3)?;
-    let mut ensemble = Ensemble::prepare(context.workspace(), dir, &setup, &[java; 3], &places)?;
-    let outcome = under_load(context, &mut ensemble, java, seed).and_then(|(mut load, mut faults)| {
+    let mut ensemble = Ensemble::prepare(&workspace, dir, &setup, &[releases[0].install(&link)?; 3], &places)?;
+    let outcome = under_load(context, &mut ensemble, releases, &link, seed).and_then(|(mut load, mut faults)| {
         let properties = &setup.java.properties;
         let found = agreement::conclude(context, loader, &mut ensemble, properties, &mut load, 0, dir)?;
         faults.extend(found);
@@ -79,7 +114,13 @@ pub(super) fn run(
     outcome.map_err(|error| ensemble.explain(error))
 }
 
-fn under_load(context: &Context, ensemble: &mut Ensemble, java: Product, seed: u64) -> Result<(Load, Vec<String>)> {
+fn under_load(
+    context: &Context,
+    ensemble: &mut Ensemble,
+    releases: [Release<'_>; 2],
+    link: &Path,
+    seed: u64,
+) -> Result<(Load, Vec<String>)> {
     ensemble.start()?;
     ensemble.wait_until_all_serve(SERVES_WITHIN)?;
     let mut load = Load::new(&ensemble.servers(), &CLIENTS, Random::new(seed))?;
@@ -88,14 +129,22 @@ fn under_load(context: &Context, ensemble: &mut Ensemble, java: Product, seed: u
             context,
             ensemble,
             progress,
+            link,
+            running: [releases[0]; 3],
             digests: Digests::default(),
             faults: Vec::new(),
             steps: Vec::new(),
         };
-        way.go(java)?;
+        way.go(releases)?;
         Ok((way.steps, way.faults))
     })?;
     faults.extend(show(context, &steps, load.records()));
+    let steady = load
+        .records()
+        .iter()
+        .filter(|record| (1..=STEADY).contains(&(record.client as usize)));
+    let sessions = BTreeSet::from_iter(steady.map(|record| record.session)).len();
+    faults.extend((sessions != STEADY).then(|| format!("{STEADY} steady clients have needed {sessions} sessions")));
     Ok((load, faults))
 }
 
@@ -104,26 +153,29 @@ struct Way<'a> {
     context: &'a Context,
     ensemble: &'a mut Ensemble,
     progress: &'a Progress<'a>,
+    link: &'a Path,
+    /// What each member runs.
+    running: [Release<'a>; 3],
     digests: Digests,
     faults: Vec<String>,
     steps: Vec<Step>,
 }
 
-impl Way<'_> {
-    fn go(&mut self, java: Product) -> Result<()> {
-        // For comparison, first restart a follower and the leader without switching them from Java to zebu.
+impl<'a> Way<'a> {
+    fn go(&mut self, [old, new]: [Release<'a>; 2]) -> Result<()> {
+        // For comparison, first restart a follower and the leader without changing their release.
         let leader = self.all_is_well()?;
-        self.step((leader + 1) % 3, java)?;
-        self.step(leader, java)?;
-        self.all_become(Product::Zebu)?;
+        self.step((leader + 1) % 3, old)?;
+        self.step(leader, old)?;
+        self.all_become(new)?;
         let leader = self.all_is_well()?;
-        self.step((leader + 1) % 3, Product::Zebu)?;
-        self.step(leader, Product::Zebu)?;
-        self.all_become(java)
+        self.step((leader + 1) % 3, new)?;
+        self.step(leader, new)?;
+        self.all_become(old)
     }
 
     /// Restarts the members one by one so that they all run `program`. The leader goes last.
-    fn all_become(&mut self, program: Product) -> Result<()> {
+    fn all_become(&mut self, program: Release<'a>) -> Result<()> {
         while let Some(next) = self.next(program)? {
             self.step(next, program)?;
         }
@@ -132,13 +184,10 @@ impl Way<'_> {
 
     /// Returns the index of the next member to switch to `program`, or `None` if all members already run it. Followers
     /// are switched before the leader.
-    fn next(&mut self, program: Product) -> Result<Option<usize>> {
+    fn next(&mut self, program: Release<'a>) -> Result<Option<usize>> {
         let leader = self.all_is_well()?;
-        let members = self.ensemble.members();
-        let others = (0..members.len()).filter(|index| *index != leader);
-        Ok(others
-            .chain([leader])
-            .find(|index| members[*index].program() != program))
+        let others = (0..self.running.len()).filter(|index| *index != leader);
+        Ok(others.chain([leader]).find(|index| self.running[*index] != program))
     }
 
     /// Waits until the next step may begin: all members are serving clients, one is the leader, and its followers are
@@ -151,14 +200,14 @@ impl Way<'_> {
 
     /// Waits until all members are serving and the clients have completed some requests. Then stops one member and
     /// starts `program` in its place.
-    fn step(&mut self, index: usize, program: Product) -> Result<()> {
+    fn step(&mut self, index: usize, program: Release<'a>) -> Result<()> {
         let leader = self.all_is_well()?;
         let found = self.digests.settled(self.ensemble, leader);
         self.faults.extend(found);
         self.progress.more(REQUESTS)?;
         let found = self.digests.unchanged(self.ensemble);
         self.faults.extend(found);
-        let was = self.ensemble.members()[index].program();
+        let was = self.running[index];
         let sid = self.ensemble.members()[index].sid();
         let what = if was == program {
             format!("{sid}: {} again", was.name())
@@ -171,11 +220,12 @@ impl Way<'_> {
         let member = self.ensemble.member(index);
         let status = member.stop(STOP_WITHIN)?;
         ensure!(
-            was != Product::Zebu || status.is_some_and(|status| status.success()),
+            matches!(was, Release::Java(_)) || status.is_some_and(|status| status.success()),
             "zebu ended with {status:?}"
         );
         let stopping = begin.elapsed();
-        member.change_program(program);
+        member.change_program(program.install(self.link)?);
+        self.running[index] = program;
         let start = Instant::now();
         member.start()?;
         self.all_is_well()?;
@@ -203,7 +253,7 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .map(|step| (step, step.span.effect(records, STEADY)))
         .collect();
     context.announce(&figures::table(&rows, STEADY));
-    // The baseline is how long writes were blocked during the first leader restart, when all servers still ran Java. No
+    // The baseline is how long writes were blocked during the first leader restart, before any server was switched. No
     // other restart may exceed this baseline by more than 500 ms.
     let election = rows.iter().find(|(step, _)| step.led).map(|(_, effect)| effect.gap);
     let limit = election.unwrap_or_default() + Duration::from_millis(500);
@@ -211,7 +261,7 @@ fn show(context: &Context, steps: &[Step], records: &[Record]) -> Vec<String> {
         .filter(|(_, effect)| effect.gap > limit)
         .map(|(step, effect)| {
             format!(
-                "{}: no write for {:?}; when a Java server among Java servers stopped leading it was {election:?}",
+                "{}: no write for {:?}; when the leader was stopped before the migration it was {election:?}",
                 step.what, effect.gap
             )
         })

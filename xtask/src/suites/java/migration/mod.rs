@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`matrix`] | mixed ensembles, with or without observers, whose members are killed in turn |
 //! | [`ways`] | DIFF, SNAP and TRUNC synchronization between zebu and Java, in both directions |
-//! | [`live`] | migration from Java to zebu and back, one server at a time under load |
+//! | [`live`] | migration from Java or an older zebu and back, one server at a time under load |
 //! | [`reconfiguration`] | servers that join, leave and change their role under load: `cargo xtask reconfig` |
 //! | [`switching`] | enabling mandatory SASL on a running ensemble |
 //! | [`mod@upgrade`] | protected ensembles that go from an older zebu to this one |
@@ -29,6 +29,7 @@ use std::thread;
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, ValueEnum};
 
+use self::live::Release;
 use crate::harness::context::{Context, Tally};
 use crate::harness::dump::Loader;
 use crate::harness::install::Need;
@@ -53,8 +54,9 @@ pub struct Options {
     /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Instead of the parts: upgrade ensembles with TLS and SASL from this older zebu, one server at a time
-    #[arg(long, value_name = "BINARY", conflicts_with = "what")]
+    /// Upgrade ensembles with TLS and SASL from this older zebu, one server at a time; with the part live, upgrade a plain
+    /// ensemble and go back
+    #[arg(long, value_name = "BINARY")]
     upgrade_from: Option<PathBuf>,
     /// The zebu to upgrade to (default: a release build of this workspace)
     #[arg(long, value_name = "BINARY", requires = "upgrade_from")]
@@ -88,7 +90,8 @@ impl Suite for Options {
     const NAME: &str = "migrate";
 
     fn needs(&self) -> Vec<Need> {
-        self.upgrade_from.as_ref().map_or(NEEDS, |_| &[]).into()
+        let is_java_unused = self.upgrade_from.is_some() && self.what.is_empty();
+        if is_java_unused { Vec::new() } else { NEEDS.into() }
     }
 
     fn uses_build(&self) -> bool {
@@ -98,7 +101,7 @@ impl Suite for Options {
     fn run(&self, context: &Context) -> Result<Tally> {
         let new = self.upgrade_to.clone().unwrap_or(context.workspace().zebu_binary());
         match &self.upgrade_from {
-            Some(old) => upgrade(context, old, &new),
+            Some(old) => upgrade(context, self, old, &new),
             None => run(context, self),
         }
     }
@@ -133,9 +136,11 @@ fn run(context: &Context, options: &Options) -> Result<Tally> {
         }
     }
     if is_wanted(What::Live) {
+        let zebu = context.workspace().zebu_binary();
         for version in &versions {
             let name = format!("Java {} to zebu and back", version.number());
-            let run = |dir: &Path| live::run(context, &loader, *version, options.seed, dir);
+            let releases = [Release::Java(*version), Release::Zebu("zebu", &zebu)];
+            let run = |dir: &Path| live::run(context, &loader, releases, options.seed, dir);
             tally = tally.plus(run_case(context, &name, run));
         }
     }
@@ -143,12 +148,22 @@ fn run(context: &Context, options: &Options) -> Result<Tally> {
 }
 
 /// Runs `cargo xtask migrate --upgrade-from`.
-fn upgrade(context: &Context, old: &Path, new: &Path) -> Result<Tally> {
+fn upgrade(context: &Context, options: &Options, old: &Path, new: &Path) -> Result<Tally> {
     let find = |path: &Path| {
         path.canonicalize()
             .with_context(|| format!("cannot find {}", path.display()))
     };
     let binaries = [find(old)?, find(new)?];
+    if options.what == [What::Live] {
+        let loader = Loader::build(context)?;
+        let releases = [
+            Release::Zebu("older zebu", &binaries[0]),
+            Release::Zebu("zebu", &binaries[1]),
+        ];
+        let run = |dir: &Path| live::run(context, &loader, releases, options.seed, dir);
+        return Ok(run_case(context, "an older zebu to this one and back", run));
+    }
+    ensure!(options.what.is_empty(), "--upgrade-from takes no other part than live");
     let run = |case: &upgrade::Case| run_case(context, &case.name(), |dir| case.run(context, &binaries, dir));
     Ok(upgrade::CASES.iter().map(run).sum())
 }
