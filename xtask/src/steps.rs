@@ -284,7 +284,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "comparison",
-        what: "under the same faults, no session expires and no connection is lost that Java keeps",
+        what: "under the same faults as Java, a lock has one holder, dead sessions end, and no session expires that Java keeps",
         needs: &[
             Need::Iproute2,
             Need::Namespaces,

@@ -22,7 +22,7 @@ use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
-use self::servers::Servers;
+use self::servers::{Servers, VOTERS};
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
 use crate::harness::launch::{self, Suite};
@@ -58,8 +58,8 @@ pub struct Options {
         default_value = "any"
     )]
     cases: Vec<String>,
-    /// Number of runs in which zebu must be worse than Java before a case of the part `comparison` fails
-    #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..))]
+    /// Number of runs of each case of the part `comparison`
+    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     /// Duration of the load, in seconds
     #[arg(long, default_value_t = 1200, value_parser = clap::value_parser!(u64).range(1..))]
@@ -83,7 +83,7 @@ enum Part {
     Silence,
     /// Curator clients of followers that write without a break notice no kill or freeze of the leader
     Busy,
-    /// No session expires and no connection is lost that Java keeps under the same fault
+    /// Under the same faults as Java: a lock has one holder, dead sessions end, and live ones stay
     Comparison,
     /// Full load with snapshots causes no election
     Load,
@@ -112,7 +112,7 @@ impl Suite for Options {
             comparison::compile(context)?;
         }
         let mut network = Network::build(if has_comparison {
-            comparison::HOSTS
+            comparison::hosts(self)?
         } else {
             servers::COUNT
         })?;
@@ -143,7 +143,15 @@ pub fn busy_step(context: &Context) -> Result<Tally> {
 pub fn comparison_step(context: &Context) -> Result<Tally> {
     launch::isolated(
         context,
-        [[SUITE, "--only", "comparison", "--cases", comparison::SHORT_FORM]],
+        [[
+            SUITE,
+            "--only",
+            "comparison",
+            "--runs",
+            "1",
+            "--cases",
+            comparison::SHORT_FORM,
+        ]],
     )
 }
 
@@ -166,7 +174,7 @@ fn play(part: Part, workspace: &Workspace, options: &Options, network: &mut Netw
                 lines: options.setting.clone(),
                 ..Setup::default()
             };
-            let servers = Servers::start_with(workspace, folder, Product::Zebu, &places[..servers::VOTERS], &setup)?;
+            let servers = Servers::start_with(workspace, folder, &[Product::Zebu; VOTERS], &places[..VOTERS], &setup)?;
             busy::run(servers, workspace, folder, options.kills, options.freezes)
         }
         Part::Comparison => comparison::run(workspace, options, network, folder),

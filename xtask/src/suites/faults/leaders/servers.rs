@@ -23,6 +23,8 @@ pub(super) const COUNT: usize = VOTERS + 1;
 pub(super) const SESSION_MS: i32 = 30_000;
 /// Time limit for whatever has to happen, even with JVMs on a busy machine.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+/// A znode that exists after [`Servers::settle`]. Writes to the root instead would make a Java leader send wrong digests.
+pub(super) const WRITTEN: &str = "/written";
 
 pub(super) struct Servers {
     pub(super) ensemble: Ensemble,
@@ -48,18 +50,18 @@ impl Servers {
             lines: [&own, lines].concat(),
             ..Setup::default()
         };
-        Self::start_with(workspace, folder, product, &places[..COUNT], &setup)
+        Self::start_with(workspace, folder, &[product; COUNT], &places[..COUNT], &setup)
     }
 
     /// Starts a server at each place.
     pub(super) fn start_with(
         workspace: &Workspace,
         folder: &Path,
-        product: Product,
+        products: &[Product],
         places: &[Place],
         setup: &Setup,
     ) -> Result<Self> {
-        let mut ensemble = Ensemble::prepare(workspace, folder, setup, &vec![product; places.len()], places)?;
+        let mut ensemble = Ensemble::prepare(workspace, folder, setup, products, places)?;
         ensemble.start()?;
         ensemble.wait_until_all_serve(PATIENCE)?;
         let clients = ensemble.clients();
@@ -90,7 +92,8 @@ impl Servers {
             self.until("all servers write", || {
                 let mut session = Session::open(*address, SESSION_MS)?;
                 // Opening and closing a local session are no writes.
-                session.must(&Op::set("/", "", -1))?;
+                session.call(&Op::create(WRITTEN, ""))?;
+                session.must(&Op::set(WRITTEN, "", -1))?;
                 Ok(session.close()?)
             })
         })?;

@@ -3,10 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use self::Role::{Follower, Leader, Observer};
+
 /// What an ensemble has to live with in all its cases.
 #[derive(Debug)]
 pub(super) struct Condition {
     pub(super) name: &'static str,
+    /// The leader, then the followers, then the observers.
+    pub(super) seats: &'static [Seat],
     pub(super) tick_ms: u32,
     pub(super) sync_limit_ticks: u32,
     /// Duration of each sync.
@@ -15,6 +19,55 @@ pub(super) struct Condition {
     pub(super) link_ms: u32,
     /// The kinds of sessions. The first has the shortest timeout that the servers grant: two ticks.
     pub(super) sessions: [Kind; 3],
+}
+
+impl Condition {
+    pub(super) fn tick(&self) -> Duration {
+        Duration::from_millis(self.tick_ms.into())
+    }
+
+    pub(super) fn fsync(&self) -> Duration {
+        Duration::from_millis(self.sync_ms.into())
+    }
+
+    pub(super) fn round_trip(&self) -> Duration {
+        2 * Duration::from_millis(self.link_ms.into())
+    }
+
+    pub(super) fn is_mixed(&self) -> bool {
+        self.seats.iter().any(|seat| seat.is_java)
+    }
+
+    /// Returns the time within which a silent zebu leader is replaced: the limit for silence from `docs/failures.md`, and
+    /// half as much for the election.
+    pub(super) fn failover(&self) -> Duration {
+        let sync_limit = self.tick() * self.sync_limit_ticks;
+        let early = (16 * (self.fsync() + self.round_trip())).clamp(sync_limit / 5, sync_limit);
+        (if self.is_mixed() { sync_limit } else { early }) * 3 / 2
+    }
+}
+
+/// The part that a server plays before the fault. Elections change which server has which seat.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Seat {
+    pub(super) role: Role,
+    /// Whether the server runs Java in zebu's ensemble too.
+    pub(super) is_java: bool,
+}
+
+const fn zebu(role: Role) -> Seat {
+    Seat { role, is_java: false }
+}
+
+const fn java(role: Role) -> Seat {
+    Seat { role, is_java: true }
+}
+
+impl fmt::Display for Seat {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let role = format!("{:?}", self.role).to_lowercase();
+        write!(formatter, "{}{role}", if self.is_java { "Java " } else { "" })
+    }
 }
 
 /// A kind of session.
@@ -46,8 +99,9 @@ impl Kind {
 }
 
 /// The times of ZooKeeper's sample configuration.
-pub(super) const PLAIN: Condition = Condition {
+const PLAIN: Condition = Condition {
     name: "plain",
+    seats: &[zebu(Leader), zebu(Follower), zebu(Follower)],
     tick_ms: 2000,
     sync_limit_ticks: 5,
     sync_ms: 0,
@@ -63,7 +117,7 @@ const SHORT_TICKS: Condition = Condition {
     ..PLAIN
 };
 
-pub(super) static CONDITIONS: [Condition; 6] = [
+pub(super) static CONDITIONS: [Condition; 11] = [
     PLAIN,
     Condition {
         name: "slow-disks",
@@ -87,6 +141,38 @@ pub(super) static CONDITIONS: [Condition; 6] = [
         link_ms: 150,
         ..SHORT_TICKS
     },
+    Condition {
+        name: "observer",
+        seats: &[zebu(Leader), zebu(Follower), zebu(Follower), zebu(Observer)],
+        ..PLAIN
+    },
+    Condition {
+        name: "java-observer",
+        seats: &[zebu(Leader), zebu(Follower), zebu(Follower), java(Observer)],
+        ..PLAIN
+    },
+    Condition {
+        name: "java-voter",
+        seats: &[zebu(Leader), java(Follower), zebu(Follower)],
+        ..PLAIN
+    },
+    Condition {
+        name: "java-fifth",
+        // The zebu followers are a quorum without the leader and without Java.
+        seats: &[
+            zebu(Leader),
+            zebu(Follower),
+            zebu(Follower),
+            zebu(Follower),
+            java(Follower),
+        ],
+        ..PLAIN
+    },
+    Condition {
+        name: "java-leader",
+        seats: &[java(Leader), zebu(Follower), zebu(Follower)],
+        ..PLAIN
+    },
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,14 +185,18 @@ pub(super) enum Fault {
     Cut,
     /// Like [`Fault::Cut`], but the servers notice at once: their connections fail.
     Reset,
+    /// A learner's connection to its leader fails again and again, and can be opened again at once.
+    Flap,
 }
 
 impl Fault {
     /// Servers notice a kill or a reset at once, so its duration matters less than that of a silence.
-    fn seconds(self) -> &'static [u64] {
+    fn seconds(self, victim: Role) -> &'static [u64] {
         match self {
-            Self::Pause | Self::Cut => &[1, 2, 3, 4, 6, 8],
+            Self::Pause | Self::Cut => &[1, 2, 3, 4, 6, 8, 12],
             Self::Kill | Self::Reset => &[1, 8],
+            Self::Flap if victim == Leader => &[],
+            Self::Flap => &[9],
         }
     }
 }
@@ -116,6 +206,7 @@ impl Fault {
 pub(super) enum Role {
     Leader,
     Follower,
+    Observer,
 }
 
 /// One fault of one server, under one condition.
@@ -123,16 +214,20 @@ pub(super) enum Role {
 pub(super) struct Case {
     pub(super) condition: &'static Condition,
     pub(super) fault: Fault,
-    pub(super) victim: Role,
+    /// The index of the seat that has the fault: the first one with its role.
+    pub(super) victim: usize,
     pub(super) duration: Duration,
 }
 
 impl Case {
     pub(super) fn all(condition: &'static Condition) -> Vec<Self> {
         let mut cases = Vec::new();
-        for fault in [Fault::Pause, Fault::Kill, Fault::Cut, Fault::Reset] {
-            for victim in [Role::Leader, Role::Follower] {
-                cases.extend(fault.seconds().iter().map(|seconds| Self {
+        for fault in [Fault::Pause, Fault::Kill, Fault::Cut, Fault::Reset, Fault::Flap] {
+            for role in [Leader, Follower, Observer] {
+                let Some(victim) = condition.seats.iter().position(|seat| seat.role == role) else {
+                    continue;
+                };
+                cases.extend(fault.seconds(role).iter().map(|seconds| Self {
                     condition,
                     fault,
                     victim,
@@ -141,6 +236,24 @@ impl Case {
             }
         }
         cases
+    }
+
+    pub(super) fn role(&self) -> Role {
+        self.condition.seats[self.victim].role
+    }
+
+    /// Returns for how long the victim is not heard. After a cut, a link stalls until TCP's next retransmission: Linux
+    /// first waits 200 ms and a round trip, and then twice as long each time.
+    pub(super) fn silence(&self) -> Duration {
+        if self.fault != Fault::Cut {
+            return self.duration;
+        }
+        let first = Duration::from_millis(200) + self.condition.round_trip();
+        let mut stall = first;
+        while stall <= self.duration {
+            stall = 2 * stall + first;
+        }
+        stall
     }
 
     /// Returns whether the case's name begins with the parts of `pattern`. The part `any` matches every part.
@@ -156,7 +269,7 @@ impl Case {
 impl fmt::Display for Case {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (condition, seconds) = (self.condition.name, self.duration.as_secs());
-        formatter.pad(&format!("{condition}/{:?}/{:?}/{seconds}", self.fault, self.victim).to_lowercase())
+        formatter.pad(&format!("{condition}/{:?}/{:?}/{seconds}", self.fault, self.role()).to_lowercase())
     }
 }
 

@@ -11,8 +11,10 @@ use zebu_testkit::client::{Mode, Op, Session, Ticket, code, is_nonsense};
 use zebu_testkit::random::Random;
 
 use super::case::Kind;
-use crate::suites::faults::leaders::servers::{PATIENCE, VOTERS};
+use crate::suites::faults::leaders::servers::{PATIENCE, WRITTEN};
 
+/// Number of servers that a client knows.
+const KNOWN: usize = 3;
 /// Pause of a busy client between an answer and its next write. Every fault is longer, and so meets a write.
 const BUSY_PAUSE: Duration = Duration::from_millis(400);
 /// Longest time between two looks at the [`Schedule`].
@@ -34,6 +36,14 @@ pub(super) struct Schedule {
     pub(super) end: OnceLock<Instant>,
 }
 
+impl Schedule {
+    pub(super) fn await_ready(&self, count: usize) {
+        while self.ready.load(Ordering::Relaxed) < count {
+            thread::sleep(Duration::from_millis(20));
+        }
+    }
+}
+
 /// What has happened to a client, from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fate {
@@ -46,7 +56,7 @@ pub(super) enum Fate {
 
 pub(super) struct Client {
     /// The servers in the order in which the client tries them.
-    pub(super) servers: [SocketAddr; VOTERS],
+    pub(super) servers: [SocketAddr; KNOWN],
     pub(super) kind: Kind,
     pub(super) is_busy: bool,
     /// The client sends a ping this long before the fault, so that it meets the fault in the same state in every run.
@@ -107,7 +117,7 @@ impl Client {
             let write_due = (write.is_none() && (self.is_busy || is_over)).then_some(written + BUSY_PAUSE);
             let now = Instant::now();
             if write_due.is_some_and(|due| due <= now) {
-                write = Some((session.queue(&Op::set("/", "", -1)), is_over));
+                write = Some((session.queue(&Op::set(WRITTEN, "", -1)), is_over));
                 sent = now;
             } else if ping_due <= now {
                 session.queue(&Op::Ping);
@@ -150,13 +160,13 @@ impl Client {
         loop {
             attempts += 1;
             self.servers.rotate_left(1);
-            let after_all = if attempts % VOTERS == 0 { BACKOFF_MS } else { 0 };
+            let after_all = if attempts % KNOWN == 0 { BACKOFF_MS } else { 0 };
             thread::sleep(Duration::from_millis(after_all + self.random.below(BACKOFF_MS)));
             // Over a long link, a client with a short session may never get its answer in time.
             let within = if is_over(schedule)? {
                 PATIENCE
             } else {
-                self.kind.timeout() / u32::try_from(VOTERS)?
+                self.kind.timeout() / u32::try_from(KNOWN)?
             };
             match Session::renew_within(self.servers[0], ticket, zxid_seen, within) {
                 Ok(session) => return Ok(session),

@@ -1,30 +1,31 @@
 //! One ensemble under one condition, which runs one case after the other.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::Ordering;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use zebu_testkit::client::{Op, Session};
-use zebu_testkit::ensemble::Setup;
 use zebu_testkit::ensemble::network::{Cut, Network};
+use zebu_testkit::ensemble::{Member, Setup};
 use zebu_testkit::process::{Process, four_letter_word};
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
-use super::case::{Case, Condition, Fault, Role};
+use super::case::{Case, Condition, Fault, Role, Seat};
 use super::client::{Client, Fate, LOOK, Schedule};
 use super::rule::{Group, Outcome};
-use super::{LONG_LINK, SLOW_DISK};
+use super::{JAVA, LONG_LINK, SLOW_DISK, locks};
 use crate::harness::parallel::all_at_once;
 use crate::suites::faults::leaders::SUITE;
-use crate::suites::faults::leaders::servers::{PATIENCE, SESSION_MS, Servers, VOTERS};
+use crate::suites::faults::leaders::servers::{PATIENCE, SESSION_MS, Servers, WRITTEN};
 
 /// Numbers of idle and of busy clients, for each server and each kind of session.
 const IDLE: u32 = 4;
@@ -33,6 +34,10 @@ const BUSY: u32 = 2;
 const SPREAD: Duration = Duration::from_millis(1333);
 /// How long the disks stay slow and the clients keep their time limits after a fault, at least.
 const AFTERMATH: Duration = Duration::from_secs(3);
+/// Time between two failures of a flapping link: shorter than the session of a dead client.
+const FLAP: Duration = Duration::from_secs(3);
+/// Number of elections within which the wanted product must win in a mixed ensemble.
+const ELECTIONS_MAX: usize = 10;
 
 /// What all lanes share.
 pub(super) struct Site<'a> {
@@ -46,6 +51,23 @@ pub(super) struct Site<'a> {
 impl<'a> Site<'a> {
     fn network(&self) -> MutexGuard<'_, &'a mut Network> {
         self.network.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Cuts `host` off from the other `hosts` for `duration`. With `resets`, their connections fail too.
+    fn isolate(&self, host: usize, hosts: &Range<usize>, resets: bool, duration: Duration) -> Result<()> {
+        let others = || hosts.clone().filter(|other| *other != host);
+        let cuts = BTreeSet::from_iter(others().flat_map(|other| [Cut::hosts(host, other), Cut::hosts(other, host)]));
+        let mut network = self.network();
+        let all = network.cuts() | &cuts;
+        network.cut(all)?;
+        if resets {
+            others().try_for_each(|other| network.reset(host, other))?;
+        }
+        drop(network);
+        thread::sleep(duration);
+        let mut network = self.network();
+        let rest = network.cuts() - &cuts;
+        network.cut(rest)
     }
 
     /// Delays the packets between `hosts` for as long as the returned process lives.
@@ -62,6 +84,8 @@ impl<'a> Site<'a> {
 
 pub(super) struct Lane {
     condition: &'static Condition,
+    /// What the servers run, except at the seats of Java.
+    product: Product,
     servers: Servers,
     /// The hosts of the servers in the network.
     hosts: Range<usize>,
@@ -78,7 +102,7 @@ impl Lane {
         product: Product,
         first_host: usize,
     ) -> Result<Self> {
-        let hosts = first_host..first_host + VOTERS;
+        let hosts = first_host..first_host + condition.seats.len();
         let folder = site.folder.join(condition.name).join(product.name());
         let disk_speed = folder.join("sync-ms");
         let link = (condition.link_ms > 0).then(|| site.lengthen_links(hosts.clone(), condition.link_ms));
@@ -91,7 +115,10 @@ impl Lane {
             format!("localSessionsUpgradingEnabled={is_local}"),
         ];
         let library = site.workspace.interop_target(SUITE).join(SLOW_DISK);
+        // The first seat gets the highest id, which wins among equal logs.
+        let members = || condition.seats.iter().rev();
         let setup = Setup {
+            observers: (0..members().filter(|seat| seat.role == Role::Observer).count()).collect(),
             tick_ms: condition.tick_ms,
             init_limit_ticks: 2 * condition.sync_limit_ticks,
             sync_limit_ticks: condition.sync_limit_ticks,
@@ -103,9 +130,11 @@ impl Lane {
             ..Setup::default()
         };
         let places = site.network().places()?;
-        let servers = Servers::start_with(site.workspace, &folder, product, &places[hosts.clone()], &setup)?;
+        let products: Vec<_> = members().map(|seat| product_at(*seat, product)).collect();
+        let servers = Servers::start_with(site.workspace, &folder, &products, &places[hosts.clone()], &setup)?;
         Ok(Self {
             condition,
+            product,
             servers,
             hosts,
             disk_speed,
@@ -115,12 +144,13 @@ impl Lane {
 
     /// Checks that the condition has its effect. Without it, both products would pass with ease.
     pub(super) fn check_condition(&mut self) -> Result<()> {
-        let leader = self.servers.settle()?;
-        let [own, other] = [1, 2].map(|distance| self.servers.clients[(leader + distance) % VOTERS]);
+        self.servers.settle()?;
+        let seated = self.take_seats()?;
+        let [own, other] = [1, 2].map(|seat| self.servers.clients[seated[seat]]);
         let mut session = Session::open(own, SESSION_MS)?;
         self.set_sync_ms(self.condition.sync_ms)?;
         let begun = Instant::now();
-        session.must(&Op::set("/", "", -1))?;
+        session.must(&Op::set(WRITTEN, "", -1))?;
         let (took, least_ms) = (begun.elapsed(), self.condition.sync_ms + 2 * self.condition.link_ms);
         self.set_sync_ms(0)?;
         // The link counts in whole milliseconds.
@@ -136,56 +166,77 @@ impl Lane {
         Ok(())
     }
 
+    /// Replaces leaders until the right product leads. Returns the index of the server at each seat.
+    pub(super) fn take_seats(&mut self) -> Result<Vec<usize>> {
+        let (seats, ensemble) = (self.condition.seats, &mut self.servers.ensemble);
+        for _ in 0..ELECTIONS_MAX {
+            let leader = ensemble.wait_until_all_serve(PATIENCE)?;
+            if ensemble.member(leader).program() == product_at(seats[0], self.product) {
+                // The leader changes seats with the server that has the highest id. Both run the same product.
+                let mut seated: Vec<_> = (0..seats.len()).rev().collect();
+                seated.swap(0, seats.len() - 1 - leader);
+                return Ok(seated);
+            }
+            ensemble.member(leader).kill()?;
+            ensemble.wait_for_leader(PATIENCE)?;
+            ensemble.start()?;
+        }
+        bail!("the wrong product has won {ELECTIONS_MAX} elections")
+    }
+
     /// Runs a case with new clients, and leaves the ensemble whole.
     pub(super) fn play(&mut self, site: &Site<'_>, case: &Case) -> Result<Outcome> {
-        let leader = self.servers.ensemble.wait_until_all_serve(PATIENCE)?;
-        let victim = match case.victim {
-            Role::Leader => leader,
-            Role::Follower => (leader + 1) % VOTERS,
-        };
-        let epoch = self.epoch(leader)?;
-        let (groups, clients): (Vec<_>, Vec<_>) = self.clients(leader, victim).into_iter().unzip();
+        let seated = self.take_seats()?;
+        let addresses: Vec<_> = seated.iter().map(|index| self.servers.clients[*index]).collect();
+        // The leader is the first to know of an expiry. If it has the fault, the third seat always is a follower.
+        let healthy = addresses[if case.role() == Role::Leader { 2 } else { 0 }];
+        let epoch = self.epoch(seated[0])?;
+        let (groups, clients): (Vec<_>, Vec<_>) = self.clients(&addresses).into_iter().unzip();
         let schedule = &Schedule::default();
-        let (leader, fates) = thread::scope(|scope| {
+        let (leader, fates, locks) = thread::scope(|scope| {
             let living = scope.spawn(|| all_at_once(clients, |client| client.live(schedule)));
-            while schedule.ready.load(Ordering::Relaxed) < groups.len() {
-                thread::sleep(Duration::from_millis(20));
-            }
-            let leader = self.disturb(site, case, victim, schedule);
+            // The holders do not reconnect, so they stay out of the rush of the other clients.
+            schedule.await_ready(groups.len());
+            let watching = scope.spawn(|| locks::watch(&addresses, healthy, schedule));
+            schedule.await_ready(groups.len() + 1);
+            let leader = self.disturb(site, case, seated[case.victim], schedule);
             schedule.end.get_or_init(Instant::now);
-            (leader, living.join())
+            (leader, living.join(), watching.join())
         });
-        let has_new_epoch = self.epoch(leader?)? != epoch;
+        let leader = leader?;
         let fates = fates.ok().context("a client panicked")??;
         let fates: Vec<_> = groups.into_iter().zip(fates).collect();
         ensure!(
             case.fault != Fault::Kill
                 || fates
                     .iter()
-                    .all(|(group, fate)| !group.is_on_victim || *fate != Fate::Kept),
+                    .all(|(group, fate)| group.seat != case.victim || *fate != Fate::Kept),
             "a client did not notice that its server was killed"
         );
-        Ok(Outcome { fates, has_new_epoch })
+        let members = self.servers.ensemble.members();
+        Ok(Outcome {
+            fates,
+            locks: locks.ok().context("a holder panicked")??,
+            has_new_epoch: self.epoch(leader)? != epoch,
+            has_java_led: [seated[0], leader]
+                .iter()
+                .any(|index| members[*index].program() == JAVA),
+        })
     }
 
-    /// Returns clients that depend only on the roles of the servers, and so are the same for both products.
-    fn clients(&self, leader: usize, victim: usize) -> Vec<(Group, Client)> {
+    /// Returns clients that depend only on the seats, and so are the same for both products.
+    fn clients(&self, addresses: &[SocketAddr]) -> Vec<(Group, Client)> {
         let mut clients = Vec::new();
         let mut random = Random::new(0);
-        for home in (0..VOTERS).map(|distance| (leader + distance) % VOTERS) {
+        for seat in 0..addresses.len() {
             for kind in self.condition.sessions {
                 for (is_busy, count) in [(false, IDLE), (true, BUSY)] {
-                    let group = Group {
-                        role: if home == leader { Role::Leader } else { Role::Follower },
-                        is_on_victim: home == victim,
-                        kind,
-                        is_busy,
-                    };
+                    let group = Group { seat, kind, is_busy };
                     for number in 0..count {
                         // Half of the clients try the other servers in one order, and half in the other.
-                        let step = 1 + number as usize % 2;
+                        let step = [1, addresses.len() - 1][number as usize % 2];
                         let client = Client {
-                            servers: [0, 1, 2].map(|turn| self.servers.clients[(home + turn * step) % VOTERS]),
+                            servers: [0, 1, 2].map(|turn| addresses[(seat + turn * step) % addresses.len()]),
                             kind,
                             is_busy,
                             lead: SPREAD.min(kind.timeout() / 3) * (2 * number + 1) / (2 * count),
@@ -204,32 +255,30 @@ impl Lane {
         self.set_sync_ms(self.condition.sync_ms)?;
         let begin = *schedule.fault.get_or_init(|| Instant::now() + LOOK + SPREAD);
         let host = self.hosts.start + victim;
-        let others = || self.hosts.clone().filter(|other| *other != host);
-        let cuts = others()
-            .flat_map(|other| [Cut::hosts(host, other), Cut::hosts(other, host)])
-            .collect();
         let member = self.servers.ensemble.member(victim);
         thread::sleep(begin.saturating_duration_since(Instant::now()));
         match case.fault {
-            Fault::Pause => member.pause()?,
-            Fault::Kill => member.kill()?,
-            Fault::Cut | Fault::Reset => {
-                let mut network = site.network();
-                let all = network.cuts() | &cuts;
-                network.cut(all)?;
-                if case.fault == Fault::Reset {
-                    others().try_for_each(|other| network.reset(host, other))?;
-                }
+            Fault::Pause => {
+                member.pause()?;
+                thread::sleep(case.duration);
+                member.resume()?;
             }
-        }
-        thread::sleep(case.duration);
-        match case.fault {
-            Fault::Pause => member.resume()?,
-            Fault::Kill => member.start()?,
-            Fault::Cut | Fault::Reset => {
-                let mut network = site.network();
-                let rest = network.cuts() - &cuts;
-                network.cut(rest)?;
+            Fault::Kill => {
+                member.kill()?;
+                thread::sleep(case.duration);
+                member.start()?;
+            }
+            Fault::Cut => site.isolate(host, &self.hosts, false, case.duration)?,
+            Fault::Reset => site.isolate(host, &self.hosts, true, case.duration)?,
+            Fault::Flap => {
+                for number in 0..=u32::try_from(case.duration.as_secs() / FLAP.as_secs())? {
+                    thread::sleep((begin + number * FLAP).saturating_duration_since(Instant::now()));
+                    let had_link = reset_link(member)?;
+                    ensure!(
+                        had_link || number > 0,
+                        "ss has ended no link; the kernel needs CONFIG_INET_DIAG_DESTROY"
+                    );
+                }
             }
         }
         thread::sleep(AFTERMATH);
@@ -250,4 +299,28 @@ impl Lane {
             Ok(i64::from_str_radix(zxid.with_context(|| answer.clone())?, 16)? >> 32)
         })
     }
+}
+
+/// Returns what the server at `seat` runs in the ensemble of `product`.
+fn product_at(seat: Seat, product: Product) -> Product {
+    if seat.is_java { JAVA } else { product }
+}
+
+/// Ends a learner's connection to its leader. No packet is dropped, so the learner can return at once. Returns whether
+/// there was such a connection.
+fn reset_link(learner: &Member) -> Result<bool> {
+    let pid = learner.pid().context("the learner does not run")?;
+    let output = Command::new("nsenter")
+        .arg(format!("--net=/proc/{pid}/ns/net"))
+        .args(["--", "ss", "-tnHK", "state", "established", "dport"])
+        // All hosts use the same ports.
+        .arg(format!(":{}", learner.quorum().port()))
+        .output()
+        .context("cannot start nsenter: it comes with util-linux")?;
+    ensure!(
+        output.status.success(),
+        "ss fails: {}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    Ok(!output.stdout.is_empty())
 }

@@ -1,4 +1,4 @@
-//! Runs zebu and Java through the same faults, and compares lost connections and expired sessions by the [`rule`].
+//! Runs zebu and Java through the same faults, and judges what becomes of connections, sessions and locks by the [`rule`].
 //!
 //! Each condition has an ensemble of each product. Both run a [`Case`] at the same time, so that a busy machine disturbs
 //! them alike. The conditions run side by side, because a case mostly waits.
@@ -6,12 +6,14 @@
 mod case;
 mod client;
 mod lane;
+mod locks;
 mod rule;
 
+use std::fs;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Mutex;
-use std::{fs, mem};
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use zebu_testkit::ensemble::network::Network;
@@ -19,22 +21,23 @@ use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
-use self::case::{CONDITIONS, Case};
+use self::case::{CONDITIONS, Case, Condition};
 use self::lane::{Lane, Site};
+use self::locks::Locks;
 use self::rule::{Harm, Outcome};
-use super::servers::VOTERS;
 use super::{Options, SUITE};
 use crate::harness::context::Context;
 use crate::harness::parallel::all_at_once;
 
-/// The short form: each fault and each role, under four of the conditions.
-pub(super) const SHORT_FORM: &str = "plain/pause/leader/4,plain/cut/follower/1,slow-disks/kill/follower/1,\
-    slow-disks/pause/follower/3,local-sessions/cut/follower/4,local-sessions/kill/leader/1,\
-    short-and-far/reset/follower/1,short-and-far/cut/leader/2";
+/// The short form, which runs each case once. In these cases no result is left to chance: each client is far from its
+/// time limits, or is excused, or suffers the same in every run of Java.
+pub(super) const SHORT_FORM: &str = "plain/flap/follower/9,local-sessions/pause/leader/4,observer/cut/observer/8,\
+    java-observer/pause/leader/4";
 
-const PRODUCTS: [Product; 2] = [Product::Zebu, Product::Java(JavaVersion::Maven39)];
-/// Number of hosts that the network needs.
-pub(super) const HOSTS: usize = CONDITIONS.len() * PRODUCTS.len() * VOTERS;
+const JAVA: Product = Product::Java(JavaVersion::Maven39);
+const PRODUCTS: [Product; 2] = [Product::Zebu, JAVA];
+/// Number of conditions that run side by side. With more JVMs, two cores cause faults of their own.
+const AT_ONCE: usize = 6;
 
 /// The files that are compiled from `interop/leaders`.
 const SLOW_DISK: &str = "slow_disk.so";
@@ -54,6 +57,18 @@ pub(super) fn compile(context: &Context) -> Result<()> {
     Ok(())
 }
 
+/// Returns the number of hosts that the network needs.
+pub(super) fn hosts(options: &Options) -> Result<usize> {
+    Ok(hosts_of(&select(&options.cases)?))
+}
+
+fn hosts_of(plans: &[Vec<Case>]) -> usize {
+    plans
+        .iter()
+        .map(|cases| PRODUCTS.len() * cases[0].condition.seats.len())
+        .sum()
+}
+
 pub(super) fn run(workspace: &Workspace, options: &Options, network: &mut Network, folder: &Path) -> Result<String> {
     let plans = select(&options.cases)?;
     let site = &Site {
@@ -62,40 +77,43 @@ pub(super) fn run(workspace: &Workspace, options: &Options, network: &mut Networ
         network: Mutex::new(network),
         settings: &options.setting,
     };
-    // No case begins while JVMs start, which takes all cores.
-    let pairs = all_at_once(plans.iter().enumerate(), |(number, cases)| {
-        all_at_once(PRODUCTS.into_iter().enumerate(), |(side, product)| {
-            let (condition, first_host) = (cases[0].condition, (number * PRODUCTS.len() + side) * VOTERS);
-            Lane::start(site, condition, product, first_host)
-                .and_then(|mut lane| lane.check_condition().map(|()| lane))
-                .with_context(|| format!("{} under {}", product.name(), condition.name))
-        })
-    })?;
-    println!("{:32} {:>22} {:>13}", "", "zebu", "Java");
-    println!(
-        "{:32} {:>5} {:>8} {:>7} {:>5} {:>7}",
-        "case", "lost", "excused", "expired", "lost", "expired"
-    );
-    let worse = all_at_once(pairs.into_iter().zip(&plans), |(mut pair, cases)| {
-        let mut worse = Vec::new();
-        for case in cases {
-            if !compare(site, &mut pair, case, options.runs)? {
-                worse.push(case.to_string());
+    println!("{:32} {:51} Java", "", "zebu");
+    println!("{:32} excused {COLUMNS} {COLUMNS}", "case");
+    let mut worse = Vec::new();
+    for (number, batch) in plans.chunks(AT_ONCE).enumerate() {
+        // No case begins while JVMs start, which takes all cores.
+        let pairs = all_at_once(batch.iter().enumerate(), |(index, cases)| {
+            start_pair(site, cases[0].condition, hosts_of(&plans[..number * AT_ONCE + index]))
+        })?;
+        let found = all_at_once(pairs.into_iter().zip(batch), |(mut pair, cases)| {
+            let mut worse = Vec::new();
+            for case in cases {
+                if !compare(site, &mut pair, case, options.runs)? {
+                    worse.push(case.to_string());
+                }
             }
-        }
-        Ok(worse)
-    })?
-    .concat();
+            Ok(worse)
+        })?;
+        worse.extend(found.concat());
+    }
     let count = plans.concat().len();
     ensure!(
         worse.is_empty(),
-        "zebu is worse than Java in {} of {count} cases; repeat them with --cases {}",
+        "zebu breaks a guarantee or is worse than Java in {} of {count} cases: --cases {}",
         worse.len(),
         worse.join(",")
     );
     Ok(format!(
-        "in {count} cases, zebu kept every session and connection that Java kept, but for the two exceptions"
+        "in {count} cases, zebu kept its guarantees, and lost no more sessions and connections than Java, but for the excused ones"
     ))
+}
+
+fn start_pair(site: &Site<'_>, condition: &'static Condition, first_host: usize) -> Result<Vec<Lane>> {
+    all_at_once(PRODUCTS.into_iter().enumerate(), |(side, product)| {
+        Lane::start(site, condition, product, first_host + side * condition.seats.len())
+            .and_then(|mut lane| lane.check_condition().map(|()| lane))
+            .with_context(|| format!("{} under {}", product.name(), condition.name))
+    })
 }
 
 /// Returns the cases that match one of the patterns, in a list for each condition that has any.
@@ -116,45 +134,47 @@ fn select(patterns: &[String]) -> Result<Vec<Vec<Case>>> {
     Ok(plans)
 }
 
-/// Runs a case on both products, and prints its row of the table. Returns `false` if zebu is worse.
-///
-/// Whether a client at the edge of a time limit survives depends on the phase of the servers' ticks and on the machine's
-/// load, so two runs of Java differ too. A case in which zebu looks worse is therefore repeated, and fails if the
-/// difference stays through `runs_max` runs. With five runs, the chance of that is at most 1 in 252 for a count in which
-/// both products are equal. The row shows a difference that did not stay.
-fn compare(site: &Site<'_>, pair: &mut [Lane], case: &Case, runs_max: u32) -> Result<bool> {
-    let mut play = || -> Result<[Outcome; 2]> {
+/// Runs a case `count` times on both products, and prints its row of the table. Returns `false` if zebu is worse.
+fn compare(site: &Site<'_>, pair: &mut [Lane], case: &Case, count: u32) -> Result<bool> {
+    let play = |_| -> Result<[Outcome; 2]> {
+        // A mixed ensemble may need elections first, for which the other one waits.
+        all_at_once(pair.iter_mut(), Lane::take_seats)?;
         let outcomes = all_at_once(pair.iter_mut().zip(PRODUCTS), |(lane, product)| {
             lane.play(site, case)
                 .with_context(|| format!("{case} with {}", product.name()))
         })?;
         outcomes.try_into().ok().context("a pair has two lanes")
     };
-    let mut runs = vec![play()?];
-    let mut excesses = rule::excesses(case, &runs);
-    let mut shown = Vec::new();
-    while !excesses.is_empty() && runs.len() < runs_max as usize {
-        runs.push(play()?);
-        shown = mem::replace(&mut excesses, rule::excesses(case, &runs));
-    }
-    let is_right = excesses.is_empty();
-    let verdict = match (is_right, runs.len()) {
-        (true, 1) => "ok".to_owned(),
-        (true, count) => format!("ok in run {count}; before:"),
-        (false, _) => "WORSE".to_owned(),
+    let runs = (0..count).map(play).collect::<Result<Vec<_>>>()?;
+    let excused = runs.iter().flat_map(|[zebu, _]| {
+        let harms = zebu.harms(case).into_iter();
+        harms.filter(|harm| matches!(harm, Harm::LostConnection(_)) && rule::is_excused(case, zebu, *harm))
+    });
+    let [zebu, java] = [0, 1].map(|side| columns(case, &Vec::from_iter(runs.iter().map(|run| &run[side]))));
+    let excesses = rule::excesses(case, &runs);
+    let verdict = if excesses.is_empty() { "ok" } else { "WORSE" };
+    let details: String = excesses.iter().map(|excess| format!("\n    {excess}")).collect();
+    println!("{case:32} {:7} {zebu} {java}  {verdict}{details}", excused.count());
+    Ok(excesses.is_empty())
+}
+
+const COLUMNS: &str = "  lost expired overlaps longest    dead |";
+
+/// Returns the values of one product for [`COLUMNS`]. Counts are sums over the runs, and times are the longest.
+fn columns(case: &Case, outcomes: &[&Outcome]) -> String {
+    let harms = || outcomes.iter().flat_map(|outcome| outcome.harms(case));
+    let longest = |time: fn(&Locks) -> Duration| {
+        let locks = outcomes.iter().flat_map(|outcome| &outcome.locks);
+        locks.map(time).max().unwrap_or_default().as_secs_f64()
     };
-    let details = if is_right { shown } else { excesses };
-    let details: String = details.iter().map(|excess| format!("\n    {excess}")).collect();
-    let [zebu, java] = &runs[runs.len() - 1];
-    println!(
-        "{case:32} {:5} {:8} {:7} {:5} {:7}  {verdict}{details}",
-        zebu.count(Harm::LostConnection),
-        rule::excused(case, zebu),
-        zebu.count(Harm::ExpiredSession),
-        java.count(Harm::LostConnection),
-        java.count(Harm::ExpiredSession),
-    );
-    Ok(is_right)
+    format!(
+        "{:6} {:7} {:8} {:5.1} s {:5.1} s |",
+        harms().filter(|harm| matches!(harm, Harm::LostConnection(_))).count(),
+        harms().filter(|harm| matches!(harm, Harm::ExpiredSession(_))).count(),
+        harms().filter(|harm| matches!(harm, Harm::TwoHolders(_))).count(),
+        longest(|locks| locks.overlap),
+        longest(|locks| locks.stayed),
+    )
 }
 
 #[cfg(test)]
