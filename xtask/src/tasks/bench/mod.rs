@@ -111,6 +111,9 @@ pub struct Options {
     /// Compare with this build of zebu instead of the Java server
     #[arg(long, value_name = "PROGRAM", conflicts_with_all = ["java", "contender"])]
     baseline: Option<PathBuf>,
+    /// Measure this program instead of building zebu
+    #[arg(long, value_name = "FILE", conflicts_with = "contender")]
+    zebu: Option<PathBuf>,
     /// Set linearizableReads=true in the ensembles of the contender; with --baseline and the same build, this gives its cost
     #[arg(long)]
     linearizable_reads: bool,
@@ -414,12 +417,14 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         None if with_tls => JavaVersion::Maven396,
         None => JavaVersion::Debian38,
     };
+    let with_zebu = |program: &PathBuf| {
+        let found = fs::canonicalize(program).with_context(|| format!("cannot find {}", program.display()))?;
+        anyhow::Ok(workspace.with_zebu_binary(found))
+    };
+    let contender_workspace = options.zebu.as_ref().map_or(Ok(workspace.clone()), with_zebu)?;
     // Fail early if the baseline server is missing, because building zebu in release mode takes minutes.
     let (baseline, baseline_workspace) = match &options.baseline {
-        Some(program) => {
-            let found = fs::canonicalize(program).with_context(|| format!("cannot find {}", program.display()))?;
-            (Product::Zebu, workspace.with_zebu_binary(found))
-        }
+        Some(program) => (Product::Zebu, with_zebu(program)?),
         None => {
             check_java(workspace, java)?;
             (Product::Java(java), workspace.clone())
@@ -439,7 +444,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     };
     let mut build = Command::new(env!("CARGO"));
     build.args(["build", "--release", "--locked", "--package", "zebu-bench"]);
-    if contender == Product::Zebu {
+    if contender == Product::Zebu && options.zebu.is_none() {
         build.args(["--package", "zebu-cli"]);
     }
     let status = build
@@ -450,7 +455,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         bail!("the release build failed");
     }
     Ok(Bench {
-        workspaces: [baseline_workspace, workspace.clone()],
+        workspaces: [baseline_workspace, contender_workspace],
         generator: Generator::new(workspace.target().join("release/zebu-bench")),
         plan: Plan::of(options),
         baseline,
