@@ -31,7 +31,7 @@ use crate::harness::parallel::all_at_once;
 
 /// The short form, which runs each case once. In these cases no result is left to chance: each client is far from its
 /// time limits, or is excused, or suffers the same in every run of Java.
-pub(super) const SHORT_FORM: &str = "plain/flap/follower/9,local-sessions/pause/leader/4,observer/cut/observer/8,\
+pub(super) const SHORT_FORM: &str = "plain/flap/follower/9,local-sessions/pause/leader/4,observer/cut/observer/12,\
     java-observer/pause/leader/4";
 
 const JAVA: Product = Product::Java(JavaVersion::Maven39);
