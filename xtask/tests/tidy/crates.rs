@@ -212,7 +212,7 @@ fn the_architecture_names_every_crate_folder() {
 
 #[test]
 fn shipped_program_inherits_no_setting_that_only_shortens_the_build() {
-    let manifest = std::fs::read_to_string(tree::root().join("Cargo.toml")).unwrap();
+    let manifest = fs::read_to_string(tree::root().join("Cargo.toml")).unwrap();
     let profiles = &manifest.parse::<toml::Table>().unwrap()["profile"];
     let mut findings = Vec::new();
     for (name, inherited) in profiles["release"]["package"].as_table().unwrap() {

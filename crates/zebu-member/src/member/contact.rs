@@ -29,6 +29,18 @@ pub(super) struct Contact {
     pub(super) confirmations: Confirmations,
     /// Until when a Java server would have stayed in the last role, if a silence has ended that role sooner.
     patience: Option<Millis>,
+    role_began_at: Millis,
+}
+
+impl Contact {
+    /// Returns since when this server waits for a confirmation, if that is longer than usual.
+    pub(super) fn unconfirmed_since(&self, now: Millis) -> Option<Millis> {
+        let awaits_first = self.confirmations.latest().at() == Some(Millis(0));
+        match awaits_first {
+            true => Some(self.role_began_at).filter(|at| now.since(*at) > self.times.pause_ms()),
+            false => self.confirmations.late_since(now),
+        }
+    }
 }
 
 impl<O: Outside> Member<O> {
@@ -42,6 +54,7 @@ impl<O: Outside> Member<O> {
             detector: FailureDetector::new(times),
             confirmations: Confirmations::new(times),
             patience: None,
+            role_began_at: Millis(0),
         });
     }
 
@@ -72,7 +85,7 @@ impl<O: Outside> Member<O> {
                 .excuse_own_pause(learners.chain([&mut self.leader.pulse]), now);
         }
         let silent_since = match self.role {
-            MemberRole::Leader => contact.confirmations.late_since(now),
+            MemberRole::Leader => contact.unconfirmed_since(now),
             MemberRole::Follower => self.leader.pulse.quiet_since(contact.times.pause_ms(), now),
             MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => None,
         };
@@ -110,6 +123,7 @@ impl<O: Outside> Member<O> {
         let now = out.host().mono();
         self.close_lapsed(out, now);
         let Some(contact) = &mut self.contact else { return };
+        contact.role_began_at = now;
         let held = contact.confirmations.at().filter(|_| self.node.has_connections());
         contact.confirmations.begin_role(match role {
             MemberRole::Leader => {
@@ -145,7 +159,7 @@ impl<O: Outside> Member<O> {
         else {
             return;
         };
-        let outage = contact.confirmations.late_since(now);
+        let outage = contact.unconfirmed_since(now);
         if !contact.confirmations.confirm(at, now) {
             return;
         }
@@ -261,7 +275,7 @@ impl<O: Outside> Member<O> {
     /// Notes that a role ends, and returns until when a Java server would have stayed in it.
     pub(super) fn end_contact(&mut self, now: Millis) -> Millis {
         let Some(contact) = &mut self.contact else { return now };
-        let silent_since = contact.confirmations.late_since(now);
+        let silent_since = contact.unconfirmed_since(now);
         let patience = silent_since.and_then(|since| contact.detector.end_of_patience(since, now));
         contact.patience = contact.patience.max(patience);
         patience.filter(|_| !self.has(Fault::HoldsLessThanJava)).unwrap_or(now)

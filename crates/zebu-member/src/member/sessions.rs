@@ -90,7 +90,7 @@ impl<O: Outside> Member<O> {
             .contact
             .as_ref()
             .filter(|_| self.role == MemberRole::Leader && !self.has(Fault::ExpiresWithoutQuorum))?;
-        contact.confirmations.late_since(now).map(|_| contact.times.beat_ms)
+        contact.unconfirmed_since(now).map(|_| contact.times.beat_ms)
     }
 
     // Handshakes.

@@ -159,3 +159,30 @@ fn a_close_is_carried_out_by_the_next_leader_after_its_client_has_gone() {
         holds(plan(3), scenario, &[Bug::CloseDropped]);
     }
 }
+
+#[test]
+fn a_leader_that_falls_silent_before_its_first_pings_costs_no_session() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(
+            seed,
+            Plan {
+                hold_clients_ms: 0,
+                sync_ticks: 25,
+                ..plan(3)
+            },
+        )?;
+        let old = ensemble.leader()?;
+        let next = (old + 1) % 3;
+        let holder = holder_at(&mut ensemble, next, 1800)?;
+        ensemble.silence(holder, 60_000);
+        ensemble.move_leader(old, Some(next))?;
+        ensemble.leader_except(Some(old))?;
+        while !(0..3).all(|index| ensemble.serves(index)) {
+            ensemble.run_for(1)?;
+        }
+        ensemble.pause(next, 6000);
+        ensemble.run_for(5000)?;
+        require!(ensemble.has_node(old, "/lock"));
+        ensemble.recover().map(drop)
+    });
+}
