@@ -389,8 +389,9 @@ impl<O: Outside> Member<O> {
         learner.pulse.beat(beat);
         let Some(time) = beat.time else { return };
         learner.reports.add(time, now);
-        if !core::mem::take(&mut learner.is_report_partial) {
-            self.grace.reported(learner.info.sid, contact.times, now);
+        match core::mem::take(&mut learner.is_report_partial) {
+            true => self.grace.reported_in_part(learner.info.sid, contact.times, now),
+            false => self.grace.reported(learner.info.sid, contact.times, now),
         }
     }
 

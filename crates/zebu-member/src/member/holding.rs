@@ -143,9 +143,11 @@ impl<O: Outside> Member<O> {
     pub(super) fn meet_leader(&mut self, out: &mut O, epoch: Epoch) {
         let is_same_leader = self.moves.served() == Some(epoch);
         let has_all_moves = self.moves.serve(epoch, self.leader.promise()) || self.has(Fault::TrustsAnyLeader);
+        if !has_all_moves {
+            self.node.forget_closes();
+        }
         let has_master = self.peer.is_observer() && self.config.observer_master_port.is_some();
         if !has_all_moves || is_same_leader && (self.holding.owned_by_link || has_master) {
-            self.node.forget_closes();
             self.end_hold(out, if self.may_hold() { Loss::Moved } else { Loss::NotHeld });
         }
         if let Some(at) = self

@@ -8,7 +8,7 @@ use alloc::borrow::Cow;
 use bytes::Bytes;
 use zebu_node::{ActiveSession, Host as _, LearnerKey, Stopped, for_any_leader};
 use zebu_proto::OpCode;
-use zebu_proto::quorum::{CLOSE_UNLESS_MOVED, LearnerMessage, SessionTouch};
+use zebu_proto::quorum::{LearnerMessage, SessionTouch};
 use zebu_zab::LearnerId;
 
 use super::{Duty, Member};
@@ -86,11 +86,11 @@ impl<O: Outside> Member<O> {
                     out.host()
                         .read(|_, outputs| node.observer_serves(observer, *session, outputs));
                 }
-                // Check whether the session has moved to another server. As on the leader, a plain `closeSession` is exempt,
+                // Check whether the session has moved to another server. As on the leader, `closeSession` is exempt,
                 // because a client may close its session through any server.
-                let is_exempt =
-                    *op == OpCode::Sync.code() || *op == OpCode::CloseSession.code() && body != CLOSE_UNLESS_MOVED;
-                let is_late = !is_exempt && !node.may_write(observer, *session) && !accepts_late;
+                let is_late = ![OpCode::CloseSession, OpCode::Sync].map(OpCode::code).contains(op)
+                    && !node.may_write(observer, *session)
+                    && !accepts_late;
                 // Reject the request if its session has moved, or if it is of a type that clients may not send. Java
                 // observers forward such requests unchecked.
                 //

@@ -28,6 +28,14 @@ impl Grace {
         reporter.last = now;
     }
 
+    /// Notes a report of an observer master that misses an observer. Its reports have been incomplete for as long as it
+    /// needs to notice that.
+    pub(crate) fn reported_in_part(&mut self, learner: Sid, times: ContactTimes, now: Millis) {
+        let last = Millis(now.0.saturating_sub(times.pause_ms() + 1));
+        let reporter = self.0.entry(learner).or_insert(Reporter { last, gap: None });
+        reporter.last = reporter.last.min(last);
+    }
+
     /// Returns the learners that are out of contact, each with its last report before that. A learner that has just come
     /// back still counts: its first reports may be old, or lack what waits in its sockets.
     pub(crate) fn unheard(&self, times: ContactTimes, now: Millis) -> impl Iterator<Item = (Sid, Millis)> {
@@ -50,6 +58,14 @@ impl Grace {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_master_that_misses_an_observer_is_unheard_at_once() {
+        let (mut grace, times) = (Grace::default(), ContactTimes::new(2000, 10_000, 4000, None));
+        grace.reported(Sid(2), times, Millis(1750));
+        grace.reported_in_part(Sid(2), times, Millis(2000));
+        assert_eq!(grace.unheard(times, Millis(2000)).next(), Some((Sid(2), Millis(1249))));
+    }
 
     #[test]
     fn a_learner_is_unheard_from_three_missed_reports_until_soon_after_its_return() {

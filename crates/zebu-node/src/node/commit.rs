@@ -226,6 +226,7 @@ impl<C: Connection> Node<C> {
                     leading.recently_ended.add(session);
                 }
                 leading.owners.remove(&session);
+                leading.moved_at.remove(&session);
                 leading.postponed_moves.remove(&session);
             }
             Duty::Learning(learning) => learning.session_closed(session),

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use zebu_proto::quorum::{QuorumConfig, Resumption};
-use zebu_proto::{SessionId, Xid};
+use zebu_proto::{SessionId, Xid, Zxid};
 use zebu_tree::Pending;
 
 use super::closing::Endings;
@@ -46,6 +46,8 @@ pub(super) struct Deciding {
 pub(super) struct Leading {
     /// The server to which each session's client was last connected.
     pub(super) owners: BTreeMap<SessionId, Owner>,
+    /// The place in the history of each session's last move under this leader.
+    pub(super) moved_at: BTreeMap<SessionId, Zxid>,
     /// The sessions that have moved while the disk had no room for the record.
     pub(super) postponed_moves: BTreeSet<SessionId>,
     /// Recently closed global sessions. Learners may not know yet that they are closed.
@@ -65,6 +67,7 @@ impl Leading {
     pub(super) fn new(config: &NodeConfig, membership: Membership) -> Self {
         Self {
             owners: BTreeMap::new(),
+            moved_at: BTreeMap::new(),
             postponed_moves: BTreeSet::new(),
             recently_ended: RecentlyEndedSessions::new(config),
             membership,

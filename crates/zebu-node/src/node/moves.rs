@@ -60,6 +60,7 @@ impl Deciding {
         let mut is_recorded = common.records_moves;
         if let Some(leading) = &mut self.leading {
             leading.owners.insert(session, owner);
+            leading.moved_at.insert(session, common.history.last_prepared.next());
             if is_recorded && common.shortage() == Shortage::Exhausted {
                 // Clients must be able to keep their sessions while nothing can be logged.
                 leading.postponed_moves.insert(session);

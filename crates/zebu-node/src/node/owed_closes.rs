@@ -4,7 +4,7 @@
 
 use alloc::collections::BTreeMap;
 
-use zebu_proto::quorum::CLOSE_UNLESS_MOVED;
+use zebu_proto::quorum::CloseUnlessMoved;
 use zebu_proto::txn::TxnHeader;
 use zebu_proto::{OpCode, SessionId, Xid, Zxid};
 
@@ -81,7 +81,7 @@ impl<C: Connection> Node<C> {
             .closes
             .0
             .retain(|session, _| common.clients.sessions.is_live(*session));
-        for (session, (xid, _)) in common.closes.0.clone() {
+        for (session, (xid, since)) in common.closes.0.clone() {
             match &mut self.duty {
                 _ if common.clients.of_session(session).is_some() => {}
                 Duty::Deciding(deciding) => deciding.close_session(common, replica, session, xid, None, now),
@@ -91,7 +91,7 @@ impl<C: Connection> Node<C> {
                         ids: &[],
                         xid,
                         op: OpCode::CloseSession.code(),
-                        body: CLOSE_UNLESS_MOVED,
+                        body: &CloseUnlessMoved { since }.encode(),
                     };
                     learning.forward(&request, request.body);
                 }

@@ -1,7 +1,7 @@
 //! Turns writes into transactions, on a leader or a standalone server.
 
 use zebu_proto::client::Request;
-use zebu_proto::quorum::CLOSE_UNLESS_MOVED;
+use zebu_proto::quorum::CloseUnlessMoved;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Epoch, ErrorCode, Id, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::{DecodedWrite, RequestContext};
@@ -184,8 +184,8 @@ impl Deciding {
             // As in Java, a client may close its session through any server. But a connection that Java would have closed
             // in an election must not end a session that continues elsewhere.
             OpCode::CloseSession => {
-                let has_moved = leading.owners.get(&session).is_some_and(|owner| *owner != asked_by);
-                if has_moved && request.body == CLOSE_UNLESS_MOVED {
+                let moved_at = leading.moved_at.get(&session);
+                if CloseUnlessMoved::decode(request.body).is_some_and(|close| moved_at > Some(&close.since)) {
                     return Err(ErrorCode::SessionMoved);
                 }
             }

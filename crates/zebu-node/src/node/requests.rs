@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 use zebu_proto::client::keeper::is_announcement;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
-use zebu_proto::quorum::CLOSE_UNLESS_MOVED;
+use zebu_proto::quorum::CloseUnlessMoved;
 use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::DecodedWrite;
@@ -355,11 +355,15 @@ impl<C: Connection> Node<C> {
             return judged;
         }
         let common = &mut self.common;
-        let is_close = op == OpCode::CloseSession;
-        if is_close {
+        if op == OpCode::CloseSession {
             common.owe_close(requester.key, request.session, request.xid);
+            if let Some(client) = common.clients.get(requester.key).filter(|client| client.was_held)
+                && let Some(learning) = self.duty.learning()
+            {
+                let body = CloseUnlessMoved { since: client.since }.encode();
+                return PendingKind::Forwarded(learning.forward(request, &body));
+            }
         }
-        let is_held_close = is_close && common.clients.get(requester.key).is_some_and(|client| client.was_held);
         match &mut self.duty {
             Duty::Looking | Duty::ReadOnly => PendingKind::Refused(ErrorCode::NotReadOnly),
             Duty::Deciding(_) | Duty::Learning(_) if op == OpCode::Sync => self.sync(requester, request),
@@ -367,9 +371,7 @@ impl<C: Connection> Node<C> {
                 let asked = Asked { request, op, write };
                 deciding.write(common, replica, requester, asked, now)
             }
-            Duty::Learning(learning) if is_held_close => {
-                PendingKind::Forwarded(learning.forward(request, CLOSE_UNLESS_MOVED))
-            }
+
             Duty::Learning(learning) => learning.write(replica, op, request),
         }
     }

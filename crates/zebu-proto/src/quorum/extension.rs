@@ -6,7 +6,7 @@
 //! | a PING with a negative zxid, which no transaction has | [`Signal`], [`TreeReport`] |
 //! | after the last field of FOLLOWERINFO or OBSERVERINFO, LEADERINFO, REVALIDATE | [`Introduction`], [`Testimony`], [`Resumption`] |
 //! | after the last field of a REVALIDATE that nobody has asked for | [`LeaderMessage::Ending`](super::LeaderMessage::Ending) |
-//! | the body of a forwarded closeSession | [`CLOSE_UNLESS_MOVED`] |
+//! | the body of a forwarded closeSession | [`CloseUnlessMoved`] |
 //! | after the last field of a notification | [`ElectionMessage::change`](super::ElectionMessage::change), [`EnsembleIdentity`] |
 //! | a notification with a negative round | [`ASKING_ROUND`], [`Doubt`] |
 
@@ -341,9 +341,26 @@ impl Resumption {
     }
 }
 
-/// The body of a forwarded closeSession request from a connection that has outlived its leader. A leader with the current
-/// rules refuses such a request if the session has moved. The body of a client's own request is empty.
-pub const CLOSE_UNLESS_MOVED: &[u8] = &[1];
+/// The body of a forwarded closeSession request from a connection that has outlived its leader. The body of a client's own
+/// request is empty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CloseUnlessMoved {
+    /// Where the connection began in the history. The leader refuses the request if the session has moved later.
+    pub since: Zxid,
+}
+
+impl CloseUnlessMoved {
+    /// Returns `None` for any other body.
+    pub fn decode(body: &[u8]) -> Option<Self> {
+        let since = Zxid(i64::from_be_bytes(body.try_into().ok()?));
+        Some(Self { since })
+    }
+
+    /// Returns the body.
+    pub const fn encode(self) -> [u8; 8] {
+        self.since.0.to_be_bytes()
+    }
+}
 
 /// The round in the notifications of a server that withholds its candidacy. The round is earlier than any real one, so
 /// every server replies and none counts the vote. An empty vote would make Java servers with hierarchical quorums throw

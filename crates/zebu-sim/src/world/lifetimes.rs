@@ -176,7 +176,7 @@ impl World {
         if self.now < self.lifetimes.checked_at + CHECK_MS {
             return Ok(());
         }
-        self.lifetimes.checked_at = self.now;
+        let checked_at = std::mem::replace(&mut self.lifetimes.checked_at, self.now);
         for server in &mut self.servers {
             let held_until = server.paused_until.max(server.busy_until);
             if server.paused_until > self.now || held_until > self.now + STALL_MS {
@@ -185,7 +185,9 @@ impl World {
         }
         let leader = self.newest_leader();
         for index in 0..self.servers.len() {
-            if !leader.is_some_and(|leader| self.is_in_contact(index, leader)) {
+            // To a server, a jump of its clock looks like a pause.
+            let has_jumped = self.servers[index].jumped_at >= checked_at;
+            if has_jumped || !leader.is_some_and(|leader| self.is_in_contact(index, leader)) {
                 self.servers[index].absent_at = self.now;
                 self.note_observer_missed(index);
             }

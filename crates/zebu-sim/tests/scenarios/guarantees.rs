@@ -186,3 +186,27 @@ fn a_leader_that_falls_silent_before_its_first_pings_costs_no_session() {
         ensemble.recover().map(drop)
     });
 }
+
+/// The link breaks before the close has passed it. The observer returns to the same leader.
+#[test]
+fn a_repeated_close_is_carried_out_on_any_link_unless_the_session_has_moved() {
+    for (plan, moves) in plans().into_iter().flat_map(|plan| [(plan, false), (plan, true)]) {
+        with_seeds(|seed| {
+            let mut ensemble = Ensemble::serving(seed, plan)?;
+            let leader = ensemble.leader()?;
+            let holder = holder_at(&mut ensemble, OBSERVER, 60_000)?;
+            // An observer does not see the record of the move until it is committed.
+            (0..3).for_each(|index| ensemble.stall_disk(index, 2000));
+            ensemble.cut_links(OBSERVER);
+            ensemble.ask(holder, &[Op::Close]);
+            ensemble.hang_up(holder);
+            match moves {
+                true => ensemble.go(holder, leader),
+                false => ensemble.silence(holder, 60_000),
+            }
+            ensemble.run_for(4000)?;
+            require_eq!(ensemble.has_node(leader, "/lock"), moves);
+            ensemble.recover().map(drop)
+        });
+    }
+}
