@@ -1,6 +1,6 @@
 //! A learner's reports of its active sessions, and the leases that their confirmations renew.
 
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -35,7 +35,7 @@ type Report = Vec<(Arc<SessionHandle>, Millis)>;
 pub(super) struct Activity {
     reported_until: Millis,
     /// The unreported activity of clients that have disconnected.
-    departed: Report,
+    departed: BTreeMap<SessionId, (Arc<SessionHandle>, Millis)>,
     /// The reports that the leader has not confirmed yet, each with its time, oldest first.
     unconfirmed: VecDeque<(Millis, Report)>,
     /// The sessions that the leader is ending. No confirmation renews their leases.
@@ -46,8 +46,13 @@ impl Activity {
     /// Remembers a disconnecting client's recent activity until it can be reported. Otherwise the leader would count the
     /// session's timeout from an earlier report, and expire the session too soon.
     pub(super) fn note_departed<C: Connection>(&mut self, sessions: &SessionTracker, client: &Client<C>) {
-        self.departed
-            .extend(self.news_of(sessions, client, self.reported_until));
+        let news = self.news_of(sessions, client, self.reported_until);
+        self.departed.extend(news.map(|news| (client.conn.session(), news)));
+    }
+
+    /// Remembers that a client has tried to resume its session here.
+    pub(super) fn note_turned_away(&mut self, handle: &Arc<SessionHandle>) {
+        self.departed.insert(handle.id(), (handle.clone(), handle.touched()));
     }
 
     pub(super) fn session_closed(&mut self, session: SessionId) {
@@ -88,7 +93,7 @@ impl<C: Connection> Node<C> {
         if now.since(activity.reported_until) < (period_ms / REPORTS_MAX).max(1) {
             return Vec::new();
         }
-        let mut report = core::mem::take(&mut activity.departed);
+        let mut report = Vec::from_iter(core::mem::take(&mut activity.departed).into_values());
         report.retain(|(handle, _)| !handle.is_closing());
         report.extend(
             clients

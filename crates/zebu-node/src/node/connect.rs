@@ -47,7 +47,15 @@ impl<C: Connection> Node<C> {
                 .leases()
                 .have_lapsed_for(timeout_ms.unsigned_abs().into(), now.mono)
         {
-            // This server is cut off. Whatever it knows of the session may be out of date.
+            // This server is cut off or far behind, so the client should try another one. Behind congested links, all
+            // servers say so, and only these attempts keep the session alive.
+            if let Some(handle) = common.clients.sessions.handle(request.session)
+                && request.password == password(request.session)
+                && handle.touch(now.mono)
+                && let Some(learning) = self.duty.learning()
+            {
+                learning.activity.note_turned_away(handle);
+            }
             return outputs.close(conn, Close::Now);
         }
         match &mut self.duty {

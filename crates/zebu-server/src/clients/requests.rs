@@ -168,8 +168,9 @@ impl Requests {
         self.waits_for_room = None;
         let now_ns = shared.clock.ns();
         let now = Millis(now_ns / 1_000_000);
-        // The node thread wakes or closes the connection.
-        if shared.role() == ServerRole::Looking && !shared.replica.read().answers_held_reads(now) {
+        // The node thread wakes or closes the connection. It gets a closeSession at once, and remembers it for longer.
+        let closes = || matches!(RequestFrame::first(bytes, shared.clients.frame_bytes_max), Ok(Some(frame)) if frame.op == OpCode::CloseSession.code());
+        if shared.role() == ServerRole::Looking && !shared.replica.read().answers_held_reads(now) && !closes() {
             return (0, Flow::Wait);
         }
         let throttled_since = self.throttled_since;

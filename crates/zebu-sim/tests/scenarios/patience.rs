@@ -252,7 +252,7 @@ fn stalls_of_the_quorum_do_not_prolong_the_sessions_of_a_dead_server() {
 
 /// The simulator would accept the connection until the session expires.
 #[test]
-fn a_growing_delay_does_not_make_a_lease_much_longer_than_its_session() {
+fn a_growing_delay_costs_a_short_session_its_connection_but_not_its_life() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(
             seed,
@@ -263,11 +263,16 @@ fn a_growing_delay_does_not_make_a_lease_much_longer_than_its_session() {
         )?;
         let follower = (ensemble.leader()? + 1) % 3;
         let client = connected(&mut ensemble, follower, 1000)?;
-        for step in 1..=80 {
+        let session = ensemble.session(client);
+        for step in 1..=120 {
             ensemble.lengthen_links(10 * step);
             ensemble.run_for(400)?;
         }
         assert!(ensemble.attempts(client) > 1);
+        ensemble.lengthen_links(0);
+        ensemble.run_for(4000)?;
+        assert!(ensemble.is_connected(client));
+        assert_eq!(ensemble.session(client), session);
         ensemble.recover().map(drop)
     });
 }
