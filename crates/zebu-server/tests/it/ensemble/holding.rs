@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use zebu_testkit::client::{Acl, Event, Op, Session};
+use zebu_testkit::client::{Acl, Event, Mode, Op, Session};
 use zebu_testkit::wait::until;
 
 use super::members::Members;
@@ -88,6 +88,22 @@ fn client_in_a_dialect_gets_its_replies_and_events_after_the_hold() {
             Some((xid, code::OK))
         );
     }
+}
+
+#[test]
+fn close_during_a_hold_is_carried_out_although_the_hold_ends_first() {
+    let mut members = Members::with_observers(4, 0, |config| config.hold_clients_ms = Some(5000));
+    members.start_four();
+    let follower = 3;
+    let mut client = members.client(follower, LONG_MS);
+    client.create_as("/lock", b"", Mode::Ephemeral);
+    members.lose_quorum();
+    client.send(&Op::Close);
+    assert!(client.reply().is_none());
+    members.run(1);
+    let mut rival = members.client(follower, LONG_MS);
+    rival.ask(&Op::Sync("/".into()));
+    assert_eq!(exists(&mut rival, "/lock"), code::NO_NODE);
 }
 
 #[test]
