@@ -66,8 +66,11 @@ impl<O: Outside> Member<O> {
         match ended {
             _ if self.ending.is_some() => return self.disconnect_clients(out, Loss::Stopping),
             MemberRole::Looking | MemberRole::ReadOnly => return self.disconnect_clients(out, Loss::NotServing),
-            _ if !self.may_hold() => return self.disconnect_clients(out, Loss::NotHeld),
+
             MemberRole::Leader | MemberRole::Follower | MemberRole::Observer => {}
+        }
+        if let Some(why) = self.obstacle_to_hold() {
+            return self.disconnect_clients(out, why);
         }
         let now = out.host().mono();
         let sync_ms = self.contact.as_ref().map_or(0, |contact| contact.times.sync_ms);
@@ -148,7 +151,7 @@ impl<O: Outside> Member<O> {
         }
         let has_master = self.peer.is_observer() && self.config.observer_master_port.is_some();
         if !has_all_moves || is_same_leader && (self.holding.owned_by_link || has_master) {
-            self.end_hold(out, if self.may_hold() { Loss::Moved } else { Loss::NotHeld });
+            self.end_hold(out, self.obstacle_to_hold().unwrap_or(Loss::Moved));
         }
         if let Some(at) = self
             .contact
@@ -160,9 +163,15 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Returns whether connections could outlive the present leader.
-    pub(super) fn may_hold(&self) -> bool {
-        self.config.hold_clients_ms > 0 && (self.leader.records_moves() || self.has(Fault::TrustsAnyLeader))
+    /// Returns why no connection can be held from or for the present leader, if none can.
+    pub(super) fn obstacle_to_hold(&self) -> Option<Loss> {
+        let is_trusted = self.leader.records_moves() || self.has(Fault::TrustsAnyLeader);
+        let why = if self.leader.is_current {
+            Loss::NotHeld
+        } else {
+            Loss::LeaderNotCurrent
+        };
+        (self.config.hold_clients_ms == 0 || !is_trusted).then_some(why)
     }
 
     /// Disconnects the held clients, if there are any.

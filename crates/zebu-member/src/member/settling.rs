@@ -232,7 +232,7 @@ impl<O: Outside> Member<O> {
         let ended = core::mem::replace(&mut self.role, MemberRole::Looking);
         let now = out.host().mono();
         let patience = (ended != MemberRole::Looking).then(|| self.end_contact(now));
-        let since = patience.filter(|_| self.may_hold()).unwrap_or(now);
+        let since = patience.filter(|_| self.obstacle_to_hold().is_none()).unwrap_or(now);
         if self.holding.hold.since().is_none() {
             out.host().change(|replica, _, _| replica.hold(since));
         }
