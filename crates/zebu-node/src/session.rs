@@ -122,6 +122,8 @@ pub struct SessionTracker {
     tick_ms: u64,
     sessions: BTreeMap<SessionId, Tracked>,
     buckets: BTreeMap<u64, BTreeSet<SessionId>>,
+    /// Apart from `sessions`, because only a leader needs an entry for each session.
+    reports: BTreeMap<SessionId, Reported>,
     /// The learners that are out of contact, each with the time of its last report.
     unheard: BTreeMap<LearnerKey, Millis>,
     /// Time of the last call to [`SessionTracker::next_expired`].
@@ -131,23 +133,29 @@ pub struct SessionTracker {
 struct Tracked {
     handle: Arc<SessionHandle>,
     bucket: u64,
+}
+
+/// What a leader knows about a session from the other servers.
+#[derive(Clone, Copy, Default)]
+struct Reported {
     /// See [`Expiry::kept_until`].
     kept_until: Millis,
     /// The server on which the client was last active. A new leader does not know it.
     server: Option<Owner>,
 }
 
-impl Tracked {
-    fn expiry(&self) -> Expiry {
+impl Reported {
+    fn expiry(self, handle: &SessionHandle) -> Expiry {
         Expiry {
-            timeout_ms: self.handle.timeout_ms(),
-            active_at: self.handle.touched(),
+            timeout_ms: handle.timeout_ms(),
+            active_at: handle.touched(),
             kept_until: self.kept_until,
         }
     }
 
-    fn prolong(&mut self, expiry: Expiry) {
-        self.handle.touch(expiry.active_at);
+    fn prolong(&mut self, handle: &SessionHandle, rule: impl Fn(Expiry) -> Expiry) {
+        let expiry = rule(self.expiry(handle));
+        handle.touch(expiry.active_at);
         self.kept_until = expiry.kept_until;
     }
 }
@@ -160,6 +168,7 @@ impl SessionTracker {
             tick_ms: tick_ms.max(1),
             sessions: BTreeMap::new(),
             buckets: BTreeMap::new(),
+            reports: BTreeMap::new(),
             unheard: BTreeMap::new(),
             checked_at: None,
         }
@@ -201,20 +210,13 @@ impl SessionTracker {
         let bucket = self.bucket(handle.deadline());
         let session = handle.id();
         self.buckets.entry(bucket).or_default().insert(session);
-        self.sessions.insert(
-            session,
-            Tracked {
-                handle,
-                bucket,
-                kept_until: Millis(0),
-                server: None,
-            },
-        );
+        self.sessions.insert(session, Tracked { handle, bucket });
     }
 
     /// Stops tracking a session, so that another tracker can adopt it. Returns the session's handle.
     pub(crate) fn release(&mut self, session: SessionId) -> Option<Arc<SessionHandle>> {
         let tracked = self.sessions.remove(&session)?;
+        self.reports.remove(&session);
 
         self.leave_bucket(session, tracked.bucket);
         Some(tracked.handle)
@@ -222,12 +224,8 @@ impl SessionTracker {
 
     /// Renews a live session with a newly negotiated timeout.
     pub fn renew(&mut self, session: SessionId, timeout_ms: u64, now: Millis) -> Option<Arc<SessionHandle>> {
-        let tracked = self
-            .sessions
-            .get_mut(&session)
-            .filter(|tracked| !tracked.handle.is_closing())?;
-        tracked.server = Some(Owner::Here);
-        let handle = tracked.handle.clone();
+        let handle = self.handle(session).filter(|handle| !handle.is_closing())?.clone();
+        self.reports.entry(session).or_default().server = Some(Owner::Here);
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
         // Move the session to its new expiry bucket right away. Otherwise, a session whose timeout was shortened could
@@ -238,20 +236,24 @@ impl SessionTracker {
 
     /// Records a learner's report that `remaining_ms` of a session's timeout are left. Its client is on `server`.
     pub(crate) fn reported(&mut self, session: SessionId, server: Owner, remaining_ms: u64, now: Millis) {
-        let Some(tracked) = self.sessions.get_mut(&session) else {
+        let Some(tracked) = self.sessions.get(&session) else {
             return;
         };
+        let reported = self.reports.entry(session).or_default();
         // A server that still has an abandoned connection reports older activity.
-        if tracked.server.is_none() || now.plus(remaining_ms) >= tracked.handle.deadline() {
-            tracked.server = Some(server);
+        if reported.server.is_none() || now.plus(remaining_ms) >= tracked.handle.deadline() {
+            reported.server = Some(server);
         }
-        tracked.prolong(tracked.expiry().reported(remaining_ms, now));
+        reported.prolong(&tracked.handle, |expiry| expiry.reported(remaining_ms, now));
     }
 
     /// Prolongs each session as `rule` says.
     pub(crate) fn prolong_all(&mut self, rule: impl Fn(Expiry) -> Expiry) {
-        for tracked in self.sessions.values_mut() {
-            tracked.prolong(rule(tracked.expiry()));
+        for (session, tracked) in &self.sessions {
+            self.reports
+                .entry(*session)
+                .or_default()
+                .prolong(&tracked.handle, &rule);
         }
     }
 
@@ -309,11 +311,12 @@ impl SessionTracker {
             // The client may have been active since the session was put in this expiry bucket, because activity does
             // not move sessions between buckets. If the deadline has been extended, move the session to its new bucket
             // now.
-            let unheard_since = match tracked.server {
+            let reported = self.reports.get(&session).copied().unwrap_or_default();
+            let unheard_since = match reported.server {
                 Some(Owner::Learner(learner)) => self.unheard.get(&learner).copied(),
                 Some(Owner::Here) | None => None,
             };
-            let expiry = tracked.expiry();
+            let expiry = reported.expiry(&tracked.handle);
             if bucket_end(expiry.deadline(unheard_since), self.tick_ms) > now {
                 // A session that lives only by grace is examined at each tick, because its server may be heard again.
                 let bucket = bucket_end(expiry.deadline(None).max(now), self.tick_ms).0;

@@ -72,7 +72,7 @@ impl Activity {
             handle.touched().max(now)
         };
         // Comparing with the time of the last report would miss a touch that a paused thread has stored late.
-        (client.reported_activity.replace(Some(active_at)) < Some(active_at) || self.reported_until == Millis(0))
+        (client.reported_activity.replace(active_at) < active_at || self.reported_until == Millis(0))
             .then(|| (handle.clone(), active_at))
     }
 }

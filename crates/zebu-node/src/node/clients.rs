@@ -34,7 +34,7 @@ pub(super) struct Client<C> {
     /// Whether the connection has outlived a role of this server.
     pub(super) was_held: bool,
     /// The activity that this learner has last reported for the connection.
-    pub(super) reported_activity: Cell<Option<Millis>>,
+    pub(super) reported_activity: Cell<Millis>,
     /// Whether the session had earlier connections, whose writes may still be on their way.
     pub(super) is_resumed: bool,
 }
@@ -151,7 +151,7 @@ impl<C: Connection> Clients<C> {
             is_cut_off: false,
             has_moved: false,
             was_held: false,
-            reported_activity: Cell::new(None),
+            reported_activity: Cell::new(Millis(0)),
             is_resumed: false,
         });
         let key = match self.free.pop() {
