@@ -257,6 +257,19 @@ impl SessionTracker {
         }
     }
 
+    /// See [`Node::keep_grace`](crate::Node::keep_grace).
+    pub(crate) fn keep_grace(&mut self, learner: LearnerKey, unheard_since: Millis) {
+        for (session, reported) in &mut self.reports {
+            if reported.server == Some(Owner::Learner(learner))
+                && let Some(tracked) = self.sessions.get(session)
+            {
+                reported.prolong(&tracked.handle, |expiry| {
+                    expiry.kept_until(expiry.deadline(Some(unheard_since)))
+                });
+            }
+        }
+    }
+
     pub(crate) fn set_unheard(&mut self, learners: BTreeMap<LearnerKey, Millis>) {
         self.unheard = learners;
     }

@@ -223,6 +223,9 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 10000: a new leader left its first transactions unproposed until the next event.
 /// - 10679, 11219: in every round, a server decided before it had heard the better vote of a voter that was being added.
 /// - 20695: a new leader read the acknowledgement of `NEWLEADER` after a long pause, and resumed an expired session.
+/// - 5567, 10234: a close was lost when its server returned to the same leader through an observer master.
+/// - 5739: a session got grace for a connection that its client had left.
+/// - 25577, 47011: a session expired while its observer, behind a master, still had the connection.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -252,6 +255,11 @@ fn previously_failing_seeds_pass() {
         ("gathering-changing", 10_679),
         ("gathering-changing", 11_219),
         ("gathering-changing", 20_695),
+        ("swarm", 5567),
+        ("swarm", 5739),
+        ("swarm", 10_234),
+        ("swarm", 25_577),
+        ("swarm", 47_011),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -157,6 +157,13 @@ impl<O: Outside> Member<O> {
         if info.has(Capability::HoldsClients) {
             self.peer.prefer_truncation(id);
         }
+        // An observer master comes back without its observers, which may not have noticed that yet.
+        if self.role == MemberRole::Leader
+            && self.config.observer_master_port.is_some()
+            && let Some(since) = self.grace.last_report(info.sid)
+        {
+            self.node.keep_grace(key_of(info.sid), since);
+        }
         self.adapt_limit(now);
     }
 

@@ -36,6 +36,10 @@ impl Grace {
         reporter.last = reporter.last.min(last);
     }
 
+    pub(crate) fn last_report(&self, learner: Sid) -> Option<Millis> {
+        self.0.get(&learner).map(|reporter| reporter.last)
+    }
+
     /// Returns the learners that are out of contact, each with its last report before that. A learner that has just come
     /// back still counts: its first reports may be old, or lack what waits in its sockets.
     pub(crate) fn unheard(&self, times: ContactTimes, now: Millis) -> impl Iterator<Item = (Sid, Millis)> {

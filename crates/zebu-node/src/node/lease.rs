@@ -61,6 +61,11 @@ impl<C: Connection> Node<C> {
         self.common.clients.sessions.set_unheard(learners);
     }
 
+    /// Gives the sessions of a learner their whole grace, even if that learner is heard again.
+    pub fn keep_grace(&mut self, learner: LearnerKey, unheard_since: Millis) {
+        self.common.clients.sessions.keep_grace(learner, unheard_since);
+    }
+
     /// Prolongs each global session as `rule` says.
     pub fn prolong_sessions(&mut self, rule: impl Fn(Expiry) -> Expiry) {
         self.common.clients.sessions.prolong_all(rule);
