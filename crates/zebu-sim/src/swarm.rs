@@ -97,7 +97,7 @@ fn with_roles(random: &mut Random, plan: Plan) -> Plan {
 
 fn with_settings(random: &mut Random, plan: Plan) -> Plan {
     let has_linearizable_reads = random.once_in(6);
-    Plan {
+    let mut plan = Plan {
         sync_ticks: one_of(random, &[5, 10, 10, 25, 25, 40]),
         silence_ms: one_of(random, &[None, None, None, Some(0), Some(500)]),
         hold_clients_ms: one_of(random, &[0, 300, 1000, 3000, 3000, 3000]),
@@ -112,7 +112,10 @@ fn with_settings(random: &mut Random, plan: Plan) -> Plan {
         counter_end: random.once_in(12).then_some(60),
         piece_ms_max: if random.once_in(10) { 600 } else { 5 },
         ..plan
-    }
+    };
+    // A slow tree would never arrive within an epoch of so few zxids.
+    plan.counter_end = plan.counter_end.filter(|_| plan.piece_ms_max == 5);
+    plan
 }
 
 fn with_load(random: &mut Random, plan: Plan) -> Plan {

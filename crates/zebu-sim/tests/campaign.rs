@@ -226,6 +226,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 5567, 10234: a close was lost when its server returned to the same leader through an observer master.
 /// - 5739: a session got grace for a connection that its client had left.
 /// - 25577, 47011: a session expired while its observer, behind a master, still had the connection.
+/// - 55376: a removed server refused the ensemble, whose voters had agreed on another id after running Java.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -260,6 +261,7 @@ fn previously_failing_seeds_pass() {
         ("swarm", 10_234),
         ("swarm", 25_577),
         ("swarm", 47_011),
+        ("swarm", 55_376),
     ] {
         run(seed, plan(name)).unwrap();
     }

@@ -189,8 +189,11 @@ impl Peer {
     pub fn identity(&self) -> Option<EnsembleIdentity> {
         let identity = self.belonging.as_ref()?.identity?;
         let is_empty = self.recent().is_none_or(|history| history.last() == Zxid::ZERO);
+        // The remaining voters can agree on another id without a server that was removed.
+        let is_outdated = identity.firmness == Firmness::Agreed
+            && !self.config.members.committed().members.contains_key(&self.config.sid);
         Some(
-            match (is_empty || self.is_untrusted) && self.repair.remains().is_none() {
+            match (is_empty || self.is_untrusted) && self.repair.remains().is_none() || is_outdated {
                 true => EnsembleIdentity::tentative(identity.id),
                 false => identity,
             },
