@@ -227,6 +227,7 @@ fn invariants_hold_on_a_standalone_server() {
 /// - 5739: a session got grace for a connection that its client had left.
 /// - 25577, 47011: a session expired while its observer, behind a master, still had the connection.
 /// - 55376: a removed server refused the ensemble, whose voters had agreed on another id after running Java.
+/// - 72607: a report that was held up between two stalls made an active session look dead, so it got no grace.
 #[test]
 fn previously_failing_seeds_pass() {
     for (name, seed) in [
@@ -261,6 +262,7 @@ fn previously_failing_seeds_pass() {
         ("swarm", 10_234),
         ("swarm", 25_577),
         ("swarm", 47_011),
+        ("swarm", 72_607),
         ("swarm", 55_376),
     ] {
         run(seed, plan(name)).unwrap();

@@ -389,9 +389,10 @@ impl<O: Outside> Member<O> {
         learner.pulse.beat(beat);
         let Some(time) = beat.time else { return };
         learner.reports.add(time, now);
+        let due = learner.reports.last_due().unwrap_or(now);
         match core::mem::take(&mut learner.is_report_partial) {
-            true => self.grace.reported_in_part(learner.info.sid, contact.times, now),
-            false => self.grace.reported(learner.info.sid, contact.times, now),
+            true => self.grace.reported_in_part(learner.info.sid, contact.times, due),
+            false => self.grace.reported(learner.info.sid, contact.times, due),
         }
     }
 

@@ -107,6 +107,16 @@ impl Reports {
         self.0.push_back((time, now));
     }
 
+    /// Returns when the last report would have arrived if it had been as fast as the fastest. A report that was held up says
+    /// nothing about the time since.
+    pub(crate) fn last_due(&self) -> Option<Millis> {
+        let (last, _) = self.0.back()?;
+        self.0
+            .iter()
+            .map(|(time, arrived)| arrived.plus(last.since(*time)))
+            .min()
+    }
+
     /// Returns the time on the learner's clock up to which its reports are confirmed.
     pub(crate) fn confirmed_by(&self, confirmer: Confirmer) -> Option<Millis> {
         let (time, arrived) = *self.0.back()?;
@@ -141,6 +151,14 @@ mod tests {
         ] {
             assert_eq!(reports.confirmed_by(confirmer), time.map(Millis), "{confirmer:?}");
         }
+    }
+
+    #[test]
+    fn a_report_that_was_held_up_counts_from_when_it_was_due() {
+        let mut reports = Reports::default();
+        reports.add(Millis(7000), Millis(1000));
+        reports.add(Millis(7250), Millis(4000));
+        assert_eq!(reports.last_due(), Some(Millis(1250)));
     }
 
     #[test]
