@@ -187,17 +187,27 @@ impl Peer {
     /// The identity that this server shows to others. It is tentative as long as the server has nothing to lose.
     #[must_use]
     pub fn identity(&self) -> Option<EnsembleIdentity> {
-        let identity = self.belonging.as_ref()?.identity?;
+        let identity = self.valid_identity()?;
         let is_empty = self.recent().is_none_or(|history| history.last() == Zxid::ZERO);
-        // The remaining voters can agree on another id without a server that was removed.
-        let is_outdated = identity.firmness == Firmness::Agreed
-            && !self.config.members.committed().members.contains_key(&self.config.sid);
+
         Some(
-            match (is_empty || self.is_untrusted) && self.repair.remains().is_none() || is_outdated {
+            match (is_empty || self.is_untrusted) && self.repair.remains().is_none() {
                 true => EnsembleIdentity::tentative(identity.id),
                 false => identity,
             },
         )
+    }
+
+    /// The remaining voters can agree on another id without a server that was removed, so its agreed id proves nothing.
+    fn valid_identity(&self) -> Option<EnsembleIdentity> {
+        let identity = self.belonging.as_ref()?.identity?;
+        let is_outdated = identity.firmness == Firmness::Agreed
+            && !self.config.members.committed().members.contains_key(&self.config.sid);
+        Some(if is_outdated {
+            EnsembleIdentity::tentative(identity.id)
+        } else {
+            identity
+        })
     }
 
     /// The identity in a notification to server `to`. Only Java and earlier releases show none.
@@ -508,6 +518,8 @@ impl Peer {
 
     /// Examines a message from the leader before the learner acts on it. Returns whether the learner may.
     pub(super) fn admits_leader(&mut self, message: &LeaderMessage<Bytes>, now: Millis, out: &mut Effects) -> bool {
+        let is_greeting = matches!(message, LeaderMessage::LeaderInfo { .. });
+        let identity = is_greeting.then(|| self.valid_identity()).flatten();
         let (Role::Learning(learner, _), Some(belonging)) = (&self.role, &mut self.belonging) else {
             return true;
         };
@@ -518,7 +530,7 @@ impl Peer {
                     || (learner.is_promised() && testimony.is_some()) =>
             {
                 let own = OwnSide {
-                    identity: belonging.identity,
+                    identity,
                     is_observer: self.config.is_observer,
                     committed: belonging.committed,
                     history: self.repair.remains().unwrap_or(learner.history()),
