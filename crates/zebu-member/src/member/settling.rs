@@ -208,8 +208,12 @@ impl<O: Outside> Member<O> {
         self.begin_leases(out, role);
         let version = Zxid(self.peer.members().committed().version.0);
         let (node, text) = (&mut self.node, &self.config_text);
-        out.host()
-            .change(|replica, _, _| replica.tree_mut().set_config(text, version, now.wall));
+        out.host().change(|replica, _, _| {
+            // Without a leader, the list in the tree may be all that keeps this server from believing an outdated one.
+            if leader.is_some() || replica.tree().config_version().0 <= version.0 {
+                replica.tree_mut().set_config(text, version, now.wall);
+            }
+        });
         out.host().read(|replica, _| begin(node, replica, now));
         self.inform_node();
         // Under one lock, so that no read overtakes the events of held clients.

@@ -274,3 +274,34 @@ fn a_joiner_that_receives_an_outdated_configuration_finds_the_ensemble() {
         ensemble.recover().map(|_| ())
     });
 }
+
+/// Server 1 has missed its removal. Server 0 knows of it only from its tree, because it has got a joiner's list.
+#[test]
+fn a_removed_server_that_serves_read_only_does_not_revive_the_old_ensemble() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(
+            seed,
+            Plan {
+                is_read_only: true,
+                ..changing()
+            },
+        )?;
+        ensemble.crash(1, false);
+        ensemble.run_for(1000)?;
+        for change in [[3, 4, 5].map(Join), [0, 1, 2].map(Leave)] {
+            let leader = ensemble.leader()?;
+            assert!(ensemble.change(leader, &change)?);
+            ensemble.run_for(3000)?;
+        }
+        assert_eq!(ensemble.members(), [3, 4, 5]);
+        (0..6).for_each(|index| ensemble.crash(index, false));
+        ensemble.set_list(0, &[0, 3, 4, 5]);
+        ensemble.start(0)?;
+        ensemble.run_for(3000)?;
+        let epochs = ensemble.report().epochs;
+        ensemble.start(1)?;
+        ensemble.run_for(5000)?;
+        require_eq!(ensemble.report().epochs, epochs);
+        Ok(())
+    });
+}
