@@ -13,6 +13,8 @@ use super::times::ContactTimes;
 
 /// Most reports of a learner that are remembered until they are confirmed. Forgetting one only delays a confirmation.
 const REPORTS_MAX: usize = 64;
+/// The number of reports from which the usual delay of a link is taken.
+const TIMED_REPORTS: usize = 4;
 
 /// This server's latest confirmation. It outlasts a role, because connections do.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -108,11 +110,13 @@ impl Reports {
     }
 
     /// Returns when the last report would have arrived if it had been as fast as the fastest. A report that was held up says
-    /// nothing about the time since.
+    /// nothing about the time since. Only the last few count, so that a lasting change of the delay is soon taken as usual.
     pub(crate) fn last_due(&self) -> Option<Millis> {
         let (last, _) = self.0.back()?;
         self.0
             .iter()
+            .rev()
+            .take(TIMED_REPORTS)
             .map(|(time, arrived)| arrived.plus(last.since(*time)))
             .min()
     }

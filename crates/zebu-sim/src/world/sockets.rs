@@ -217,7 +217,8 @@ impl World {
             return;
         }
         let ends = std::mem::take(&mut line.has_unread_end);
-        if std::mem::take(&mut line.has_unread_close) {
+        // A server that has ended the connection at an earlier request has not read any further.
+        if std::mem::take(&mut line.has_unread_close) && line.is_open {
             self.note_close(conn);
         }
         if ends {
