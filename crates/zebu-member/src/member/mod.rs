@@ -579,7 +579,7 @@ impl<O: Outside> Member<O> {
         if out.take_leader_progress() {
             self.peer.leader_sends(now);
             self.leader_heard(now);
-            // The leader's pings wait behind the long message.
+            // A long message delays the leader's pings, so send a sign of life without waiting for one.
             self.greet_leader(out);
         }
     }

@@ -4,7 +4,8 @@
 //! after its last event, and never closes a connection. A read could arrive in every state.
 //!
 //! The model is stricter than a real ensemble. A session has expired as soon as the newest leader decides so, and no commit
-//! ever tells the others. Nobody has to give up a silent link, and no new leader waits for the old `syncLimit`.
+//! ever tells the others. A silent link may stay open forever, and a new leader expires sessions without waiting for
+//! `syncLimit`.
 
 use alloc::vec::Vec;
 use core::mem::take;

@@ -47,8 +47,8 @@ impl<C: Connection> Node<C> {
                 .leases()
                 .have_lapsed_for(timeout_ms.unsigned_abs().into(), now.mono)
         {
-            // This server is cut off or far behind, so the client should try another one. Behind congested links, all
-            // servers say so, and only these attempts keep the session alive.
+            // This server is cut off or far behind, so the client should try another one. The attempt still counts as
+            // activity: if all links are congested, every server refuses the client, and its session would expire.
             if let Some(handle) = common.clients.sessions.handle(request.session)
                 && request.password == password(request.session)
                 && handle.touch(now.mono)

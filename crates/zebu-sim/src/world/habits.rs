@@ -109,7 +109,7 @@ impl World {
                 self.hang_up(number);
                 self.replace_client(number);
             }
-            // The simulated login is no frame, so it would overtake the frames that wait behind an unconfirmed read.
+            // A simulated login bypasses the socket, so it would overtake the client's pending requests.
             Habit::LogsIn if client.waits() => {}
             Habit::LogsIn => {
                 self.create_private(number);

@@ -29,7 +29,7 @@ pub(super) struct Line {
     pub(super) source: Source,
     /// Whether a `closeSession` has arrived that the server has not read yet.
     has_unread_close: bool,
-    /// Whether the end of the connection has arrived behind requests that wait.
+    /// Whether the client has disconnected, and the server has earlier requests to read before it sees that.
     has_unread_end: bool,
 }
 

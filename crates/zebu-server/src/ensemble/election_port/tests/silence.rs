@@ -1,4 +1,4 @@
-//! Tests connections that take all bytes and deliver none, as behind a proxy whose own connection is dead.
+//! Tests connections that accept writes but deliver nothing, like a local proxy whose upstream connection is dead.
 
 use super::*;
 
