@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use zebu_proto::quorum::BACKUP_SIDS;
 
 use super::values::Distribution;
 
@@ -27,6 +28,8 @@ impl LearnerQueues {
     /// Returns a learner's measurements, or `None` if too many other learners are already tracked.
     pub(crate) fn of(&self, sid: i64) -> Option<Arc<LearnerQueue>> {
         let mut all = self.0.lock();
+        // A backup picks a new id for each connection, so its measurements are of no use once its link has let go of them.
+        all.retain(|sid, queue| !BACKUP_SIDS.contains(sid) || Arc::strong_count(queue) > 1);
         if all.len() >= LEARNERS_MAX && !all.contains_key(&sid) {
             return None;
         }
@@ -52,5 +55,23 @@ impl LearnerQueues {
             queue.waiting.reset();
             queue.wait_ms.reset();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn backup_that_reconnects_adds_no_series_and_displaces_no_server() {
+        let queues = LearnerQueues::default();
+        queues.of(2).unwrap();
+        let _connected = queues.of(BACKUP_SIDS.start).unwrap();
+        for sid in BACKUP_SIDS.skip(1).take(2 * LEARNERS_MAX) {
+            queues.of(sid).unwrap();
+        }
+        queues.of(3).unwrap();
+        let keys = Vec::from_iter(queues.read(|_| ()).into_iter().map(|(sid, ())| sid));
+        assert_eq!(keys, ["2", "3", &BACKUP_SIDS.start.to_string()]);
     }
 }
