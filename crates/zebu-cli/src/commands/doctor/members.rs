@@ -78,7 +78,8 @@ impl Members<'_> {
             let servers: Vec<String> = self.servers.iter().map(Server::to_string).collect();
             let fact = format!("no server answers at {}", servers.join(", "));
             // Not a problem, because the files of a server are also examined before its first start.
-            let advice = "only the files were examined; start the servers, or name their client addresses if they run";
+            let advice = "only the files were examined; start the servers, or name their client addresses if they run: \
+                          they may be at their limit of connections (maxClientCnxns)";
             return findings.warning("members", fact, advice);
         }
         let target = verdict::settle(ask, &mut seen);
