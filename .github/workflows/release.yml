@@ -105,6 +105,8 @@ jobs:
           GH_TOKEN: ${{ github.token }}
         run: |
           awk -v title="## [${GITHUB_REF_NAME#v}]" '/^## / { inside = index($0, title) == 1; next } inside' CHANGELOG.md >target/notes.md
+          # The page of a release is not beside the files that the changelog links to.
+          sed -i -E "s|\]\(([^):]+)\)|]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/\1)|g" target/notes.md
           gh release view "$GITHUB_REF_NAME" >/dev/null 2>&1 ||
             gh release create "$GITHUB_REF_NAME" --draft --verify-tag --title "zebu ${GITHUB_REF_NAME#v}" --notes-file target/notes.md
           gh release upload "$GITHUB_REF_NAME" --clobber target/dist/*
