@@ -104,7 +104,7 @@ where
 {
     let connections = connections();
     let target = Target::start();
-    let witness = Witness::start(target.address());
+    let witness = Witness::start(&target);
     let before = target.memory();
     let attack = Attack::new(target.address(), witness.rounds(), connections);
     let started = Instant::now();

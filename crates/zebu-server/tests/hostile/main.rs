@@ -15,6 +15,7 @@ mod long_replies;
 mod oversized;
 mod server;
 mod slow;
+mod stopwatch;
 mod witness;
 
 use std::env;

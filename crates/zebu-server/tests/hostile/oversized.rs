@@ -22,7 +22,7 @@ const BAD_ARGUMENTS: i32 = -8;
 
 pub(crate) fn run() -> Result<(), Failed> {
     let target = Target::start_with(&[(MEMORY_VARIABLE, &LIMIT_BYTES.to_string())]);
-    let witness = Witness::start(target.address());
+    let witness = Witness::start(&target);
     let before = target.memory();
     let request = Op::set("/", vec![7; REQUEST_BYTES], -1).frame(1);
     let (is_over, refused_clients, refusals) = (AtomicBool::new(false), AtomicUsize::new(0), AtomicUsize::new(0));

@@ -113,9 +113,13 @@ impl Target {
         self.address
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.child.id()
+    }
+
     /// Reads current and peak resident memory from `/proc`.
     pub(crate) fn memory(&self) -> Memory {
-        Memory::of(self.child.id()).expect("a process that runs")
+        Memory::of(self.pid()).expect("a process that runs")
     }
 
     /// Stops the server, which must exit successfully.

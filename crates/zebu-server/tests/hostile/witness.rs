@@ -1,18 +1,20 @@
 //! A well-behaved client that runs during the attacks.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::sync::watch;
 use zebu_testkit::client::{Answer, Op, Session};
 
-/// Session timeout in milliseconds. Kept short so that the session expires if the server is blocked.
-const SESSION_TIMEOUT_MS: i32 = 10_000;
-/// Time limit for a reply, just below the session timeout. The limit is generous because the server shares the machine
-/// with thousands of attacker tasks, and because a debug build answers ten times more slowly than an optimized one.
+use crate::server::Target;
+use crate::stopwatch::Stopwatch;
+
+/// Session timeout in milliseconds. It runs by the clock, however busy the machine is.
+const SESSION_TIMEOUT_MS: i32 = 30_000;
+/// Time limit for a reply, by the [`Stopwatch`]. The limit is generous because the server shares the machine with
+/// thousands of attacker tasks, and because a debug build answers ten times more slowly than an optimized one.
 const ANSWER_WITHIN: Duration = Duration::from_secs(8);
 /// Pause between rounds of requests, so that this client adds little load of its own.
 const PAUSE: Duration = Duration::from_millis(2);
@@ -47,8 +49,8 @@ pub(crate) struct Report {
 
 impl Witness {
     /// Connects, creates the nodes and starts sending requests.
-    pub(crate) fn start(address: SocketAddr) -> Self {
-        let mut client = TimedSession::open(address);
+    pub(crate) fn start(target: &Target) -> Self {
+        let mut client = TimedSession::open(target);
         client.call(&Op::create(hot(), b"0"));
         client.call(&Op::create(LARGE, vec![7; LARGE_BYTES]));
         client.call(&Op::create(SMALL, [7; 1024]));
@@ -91,13 +93,15 @@ impl Report {
 /// A session that measures how long its requests take.
 struct TimedSession {
     session: Session,
+    server: u32,
     report: Report,
 }
 
 impl TimedSession {
-    fn open(address: SocketAddr) -> Self {
+    fn open(target: &Target) -> Self {
         Self {
-            session: Session::open(address, SESSION_TIMEOUT_MS).expect("a session"),
+            session: Session::open(target.address(), SESSION_TIMEOUT_MS).expect("a session"),
+            server: target.pid(),
             report: Report {
                 requests: 0,
                 slowest: Duration::ZERO,
@@ -107,9 +111,9 @@ impl TimedSession {
 
     /// Sends one request, and checks that it succeeded.
     fn call(&mut self, op: &Op) -> Answer {
-        let start = Instant::now();
+        let stopwatch = Stopwatch::start(self.server);
         let reply = self.session.ask(op);
-        self.report.slowest = self.report.slowest.max(start.elapsed());
+        self.report.slowest = self.report.slowest.max(stopwatch.elapsed());
         self.report.requests += 1;
         assert_eq!(reply.err, 0);
         op.answer(&reply).expect("a valid reply")
