@@ -60,7 +60,12 @@ impl TestServer {
     }
 
     fn shell_below(&self, chroot: &str) -> TestShell {
-        TestShell::open(&format!("{}{chroot}", self.server.client_address()))
+        // Otherwise the session, which takes a zxid, would be created at some moment during the test.
+        let settings = Settings {
+            wait_for_connection: true,
+            ..SETTINGS
+        };
+        TestShell::open_with(settings, &format!("{}{chroot}", self.server.client_address()))
     }
 }
 
