@@ -116,19 +116,28 @@ pub(crate) fn c_library(workspace: &Workspace) -> PathBuf {
     workspace.interop_target("c-client").join("source")
 }
 
-/// Returns a `deb-src` line that lets apt find source packages for the installed Debian release.
+/// Returns a `deb-src` line for the archive from which apt would install `zookeeper`.
 fn source_list(context: &Context) -> Result<String> {
-    let package = context.run(Command::new("apt-get").args(["download", "--print-uris", "zookeeper"]))?;
-    let server = package
-        .trim_start_matches('\'')
-        .split_once("/pool/")
-        .context("apt-get does not know zookeeper")?
-        .0;
-    let release = fs::read_to_string("/etc/os-release").context("cannot read the name of the Debian release")?;
-    let release = release.lines().find_map(|line| line.strip_prefix("VERSION_CODENAME="));
-    let release = release.context("the Debian release has no name")?;
-    let keys = "/usr/share/keyrings/debian-archive-keyring.gpg";
-    Ok(format!("deb-src [signed-by={keys}] {server} {release} main\n"))
+    let candidate = context.run(Command::new("apt-cache").args(["show", "--no-all-versions", "zookeeper"]))?;
+    let versions = context.run(Command::new("apt-cache").args(["madison", "zookeeper"]))?;
+    source_line(&candidate, &versions).with_context(|| {
+        format!("no archive has the `zookeeper` that apt has chosen; run `apt-get update`\n{versions}")
+    })
+}
+
+/// `candidate` is the record of a package. `versions` has rows such as
+/// `zookeeper | 3.8.0-11 | ADDRESS bookworm-security/main amd64 Packages`. The suite must come from there, because the
+/// security archive has none with the plain name of the release.
+fn source_line(candidate: &str, versions: &str) -> Option<String> {
+    const KEYS: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
+    let wanted = candidate.lines().find_map(|line| line.strip_prefix("Version: "))?;
+    versions.lines().find_map(|row| {
+        let [_, "|", version, "|", address, place, ..] = Vec::from_iter(row.split_whitespace())[..] else {
+            return None;
+        };
+        let (suite, component) = place.rsplit_once('/')?;
+        (version == wanted).then(|| format!("deb-src [signed-by={KEYS}] {address} {suite} {component}\n"))
+    })
 }
 
 /// Downloads Debian's ZooKeeper source package. Leaves the system's own package lists unchanged.
@@ -167,4 +176,36 @@ pub(super) fn install_c_library(context: &Context) -> Result<()> {
     let description = description.context("apt-get has brought no description of the source package")?;
     context.run(Command::new("dpkg-source").arg("-x").arg(description).arg(&unpacked))?;
     fs::rename(&unpacked, c_library(workspace)).context("cannot rename the source of the C client")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sources_come_from_the_archive_of_the_chosen_version() {
+        let versions = "\
+ zookeeper | 3.8.0-11+deb12u2 | http://mirror.example/debian bookworm/main amd64 Packages
+ zookeeper | 3.8.0-11+deb12u1 | http://mirror.example/debian-security bookworm-security/main amd64 Packages
+ zookeeper | 3.4.13-2+deb10u1 | mirror+file:/etc/apt/security.list buster/updates/main amd64 Packages
+";
+        let archive = |version: &str| {
+            let line = source_line(&format!("Package: zookeeper\nVersion: {version}\n"), versions)?;
+            Some(line.split_once("] ")?.1.to_owned())
+        };
+        for (version, expected) in [
+            ("3.8.0-11+deb12u2", "http://mirror.example/debian bookworm main\n"),
+            (
+                "3.8.0-11+deb12u1",
+                "http://mirror.example/debian-security bookworm-security main\n",
+            ),
+            (
+                "3.4.13-2+deb10u1",
+                "mirror+file:/etc/apt/security.list buster/updates main\n",
+            ),
+        ] {
+            assert_eq!(archive(version).unwrap(), expected);
+        }
+        assert_eq!(archive("3.8.0-11"), None);
+    }
 }
