@@ -62,6 +62,11 @@ impl FromStr for Registry {
         if !authority.contains(['.', ':']) && host != "localhost" {
             return Err("HOST must have a dot or a port, or be localhost");
         }
+        if is_docker_hub(host) {
+            return Err(
+                "Docker Hub allows only names of two levels, and the chart is NAME/charts/zebu: use another registry",
+            );
+        }
         if !name.split('/').all(is_word) {
             return Err("NAME may have lower-case letters and digits, with . _ - / between them, and no tag");
         }
@@ -70,6 +75,12 @@ impl FromStr for Registry {
             is_loopback: host == "localhost" || address.is_some_and(|address| address.is_loopback()),
         })
     }
+}
+
+/// Docker Hub has several names, such as `docker.io`, `registry-1.docker.io` and `registry.hub.docker.com`.
+fn is_docker_hub(host: &str) -> bool {
+    let host = format!(".{}", host.to_ascii_lowercase());
+    host.ends_with(".docker.io") || host.ends_with(".hub.docker.com")
 }
 
 fn is_word(text: &str) -> bool {
@@ -246,6 +257,23 @@ mod tests {
             "-a.example/b",
         ] {
             assert!(text.parse::<Registry>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn docker_hub_is_refused_under_each_of_its_names() {
+        for host in [
+            "docker.io",
+            "Docker.IO:443",
+            "index.docker.io",
+            "registry-1.docker.io",
+            "registry.hub.docker.com",
+        ] {
+            let error = format!("{host}/team").parse::<Registry>().unwrap_err();
+            assert!(error.starts_with("Docker Hub"), "{host}: {error}");
+        }
+        for text in ["mydocker.io/team", "docker.io.example/team", "a.example/docker.io"] {
+            assert!(text.parse::<Registry>().is_ok(), "{text}");
         }
     }
 
