@@ -53,7 +53,8 @@ jobs:
           grep 'is built with a profile' "$RUNNER_TEMP/dist.log"
       - name: Run the suites against the program that is shipped
         run: |
-          cargo xtask test --no-skips --skip unit --skip format --skip lint --skip advice \
+          cargo xtask test --no-skips --skip unit --skip long --skip hostile --skip searches --skip advice \
+            --skip format --skip lint \
             --zebu target/cross/x86_64/x86_64-unknown-linux-gnu/shipped/zebu
       - uses: actions/upload-artifact@v7
         with:

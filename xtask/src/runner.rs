@@ -238,7 +238,7 @@ mod tests {
         let read = |file| std::fs::read_to_string(Workspace::locate().root().join(file)).unwrap();
         let script = read(".ci/run");
         assert!(read("README.md").contains("\ncargo test --workspace "));
-        assert!(script.contains("\ncargo test --workspace "));
+        assert!(script.contains("\n(ulimit -n 1024 && cargo test --workspace "));
         assert!(script.contains("\ncargo xtask test --no-skips --skip unit ||"));
         let others = choose(&[], &["unit".to_owned()]).unwrap();
         assert_eq!(others.len(), steps::STEPS.len() - 1);

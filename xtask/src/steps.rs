@@ -3,9 +3,11 @@
 //! To add a step, write its function and add an entry here. Steps with servers belong in `suites`. Builds are
 //! listed first, followed by the steps that fail fast. Consecutive steps marked `Machine::Shared` run in parallel.
 
+mod crates;
+
 use std::process::Command;
 
-use anyhow::{Result, bail};
+use anyhow::Result;
 
 use crate::harness::cargo;
 use crate::harness::context::{Context, Tally};
@@ -39,7 +41,7 @@ pub enum Machine {
     Alone(&'static str),
     /// The step mostly waits and is not sensitive to timing, so it can run alongside other `Shared` steps.
     Shared(&'static str),
-    /// The step only compiles code. It runs alongside the next step, at the lowest priority.
+    /// The step only computes, so its speed does not matter. It runs alongside the next step, at the lowest priority.
     Spare(&'static str),
 }
 
@@ -49,15 +51,29 @@ pub const STEPS: &[Step] = &[
         name: "release",
         what: "the release build of zebu",
         needs: &[],
-        machine: Machine::Spare("the tests of the crates leave the cores idle for minutes"),
+        machine: Machine::Spare("the tests of the crates do not always keep all cores busy"),
         run: |context| cargo_in_spare_time(context, "build --release --locked --package zebu-cli"),
     },
     Step {
         name: "unit",
-        what: "every crate's own tests, and the tidy checks of the workspace",
+        what: "the README's command: the short form of the crates' tests, and the tidy checks of the workspace",
         needs: &[],
         machine: Machine::Alone("the compiler and the tests keep all cores busy"),
-        run: |context| cargo_test(context, "test --workspace --locked --no-fail-fast"),
+        run: crates::short_form,
+    },
+    Step {
+        name: "long",
+        what: "the long form of the crates' tests, with those of xtask and the testkit, but without the step `searches`",
+        needs: &[],
+        machine: Machine::Alone("keeps all cores busy, and some tests depend on the machine's load"),
+        run: crates::long_form,
+    },
+    Step {
+        name: "hostile",
+        what: "a client is served in time, and memory stays bounded, beside 10,000 hostile connections",
+        needs: &[],
+        machine: Machine::Alone("measures how long the client waits"),
+        run: crates::hostile,
     },
     Step {
         name: "format",
@@ -120,12 +136,18 @@ pub const STEPS: &[Step] = &[
         run: dist::step,
     },
     Step {
+        name: "searches",
+        what: "the long form of the simulator's tests, with all fault switches, and of the fuzz targets",
+        needs: &[],
+        machine: Machine::Spare("no result depends on time, and the next steps mostly wait"),
+        run: crates::searches,
+    },
+    Step {
         name: "advice",
         what: "following a message's advice to delete, override or restore loses no data",
         needs: &[Need::Python, Need::Curl, Need::Iproute2, Need::Namespaces],
         machine: Machine::Shared("waits for servers to start"),
-        // With `--workspace`, all but these tests is already compiled.
-        run: |context| cargo_test(context, "test --workspace --locked --test advice"),
+        run: crates::advice,
     },
     Step {
         name: "restore",
@@ -398,66 +420,15 @@ fn cargo(context: &Context, arguments: &str) -> Result<Tally> {
     Ok(Tally::ONE_PASSED)
 }
 
-/// Like [`cargo`], but at the lowest priority, so that other steps are not slowed down.
+/// Like [`cargo`], but at the lowest priority.
 fn cargo_in_spare_time(context: &Context, arguments: &str) -> Result<Tally> {
-    context.run(
-        Command::new("nice")
-            .args(["-n", "19"])
-            .arg(cargo::program())
-            .args(arguments.split(' ')),
-    )?;
+    context.run(cargo::in_spare_time().args(arguments.split(' ')))?;
     Ok(Tally::ONE_PASSED)
-}
-
-/// Runs `cargo test` and adds up the results that its test programs report.
-fn cargo_test(context: &Context, arguments: &str) -> Result<Tally> {
-    let (success, output) = context.run_for_result(Command::new(cargo::program()).args(arguments.split(' ')))?;
-    let (tally, ignored) = count_tests(&output);
-    if ignored > 0 {
-        bail!("{ignored} tests are marked as ignored: a test runs or is taken out");
-    }
-    if !success && tally.failed == 0 {
-        bail!("cargo test failed without a failing test: see its output");
-    }
-    Ok(tally)
-}
-
-/// Adds up the counts in the `test result:` lines of `cargo test`. Returns the numbers of passed and failed tests, and
-/// the number of ignored tests.
-fn count_tests(output: &str) -> (Tally, u64) {
-    let mut tally = Tally::default();
-    let mut ignored = 0;
-    for line in output.lines().filter(|line| line.starts_with("test result:")) {
-        let number = |what| count_before(line, what);
-        tally = tally.plus(Tally {
-            passed: number(" passed"),
-            failed: number(" failed"),
-        });
-        ignored += number(" ignored");
-    }
-    (tally, ignored)
-}
-
-/// Returns the number directly before `word` in `line`, or 0 if there is none.
-fn count_before(line: &str, word: &str) -> u64 {
-    let Some(end) = line.find(word) else { return 0 };
-    let digits = line[..end].rsplit(|c: char| !c.is_ascii_digit()).next().unwrap_or("");
-    digits.parse().unwrap_or(0)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn results_of_several_test_programs_are_added() {
-        let output = "\
-running 2 tests
-test result: ok. 12 passed; 0 failed; 0 ignored; 0 measured; 0 filtered out; finished in 0.02s
-test result: FAILED. 3 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; finished in 0.02s
-";
-        assert_eq!(count_tests(output), (Tally { passed: 15, failed: 1 }, 2));
-    }
 
     #[test]
     fn step_names_are_unique_and_not_taken_by_the_runner() {

@@ -415,6 +415,8 @@ mod tests {
         }
 
         proptest! {
+            #![proptest_config(zebu_seeds::cases(1000))]
+
             #[test]
             fn arbitrary_text_never_causes_a_panic(text in any::<String>()) {
                 let _ = parse(&text);

@@ -144,6 +144,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn arbitrary_bytes_never_cause_a_panic(bytes in any::<Vec<u8>>()) {
             let _ = Text::decode(bytes).whole();

@@ -236,6 +236,8 @@ fn damaged_scram_messages_are_refused() {
 }
 
 proptest! {
+    #![proptest_config(zebu_seeds::cases(1000))]
+
     #[test]
     fn malformed_scram_messages_never_cause_a_panic(first in damaged(b"n,,n=bob,r=x"), last in damaged(b"c=biws,r=xy,p=AAAA")) {
         let mut exchange = SERVER.exchange();

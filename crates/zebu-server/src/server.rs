@@ -525,7 +525,9 @@ mod tests {
     #[test]
     fn log_is_not_repaired_while_another_server_has_the_client_port() {
         let dir = tempfile::tempdir().unwrap();
-        let server = Server::start(Config::for_test(dir.path())).unwrap();
+        let mut config = Config::for_test(dir.path());
+        config.storage.pre_alloc_bytes = std::num::NonZeroU64::new(64 << 10);
+        let server = Server::start(config).unwrap();
         drop(Session::new(server.client_address(), 30_000));
         server.stop();
         let entries = std::fs::read_dir(dir.path().join("version-2")).unwrap();

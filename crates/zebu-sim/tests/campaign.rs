@@ -1,25 +1,18 @@
 //! Simulates ensembles with random faults. Each seed is one run.
 //!
-//! `ZEBU_SIM_SEEDS=20000 cargo test --release -p zebu-sim` runs a longer campaign. `ZEBU_SIM_SEED=1162` runs a single
-//! seed, and prints all events if it fails. The `campaign` program runs long campaigns on all cores and shows their
+//! A seed that fails prints all its events. The `campaign` program runs long campaigns on all cores and shows their
 //! progress.
 #![allow(clippy::unwrap_used, reason = "a test may")]
 
 use zebu_sim::{Bug, Plan, Report, Violation, find, run};
 
-fn number(variable: &str) -> Option<u64> {
-    let text = std::env::var(variable).ok()?;
-    Some(
-        text.parse()
-            .unwrap_or_else(|error| panic!("{variable}={text}: {error}")),
-    )
-}
-
-fn campaign(name: &str, ordinary: u64) -> Report {
+/// Runs the seeds of a plan. In the long form, `was_active` must accept the sum of their reports: a count proves that
+/// something has happened only if there are enough seeds.
+#[track_caller]
+fn campaign(name: &str, full_count: u64, was_active: impl Fn(&Report) -> bool) {
     let plan = plan(name);
-    let seeds = number("ZEBU_SIM_SEEDS").unwrap_or(ordinary);
-    let mut total = Report::default();
-    for seed in number("ZEBU_SIM_SEED").map_or(0..seeds, |seed| seed..seed + 1) {
+    let (mut total, mut runs) = (Report::default(), 0);
+    for seed in zebu_seeds::seeds(full_count) {
         match run(seed, plan) {
             Ok(report) => total.add(&report),
             Err(violation) => {
@@ -29,11 +22,18 @@ fn campaign(name: &str, ordinary: u64) -> Report {
                 panic!("seed {seed}, {plan:?}: {violation}");
             }
         }
+        runs += 1;
     }
     println!("{total:?}");
-    // Check that enough writes were acknowledged, because simulations with little activity would prove nothing.
-    assert!(total.acknowledged > seeds * 15, "{total:?}");
-    total
+    if zebu_seeds::is_long_form() {
+        // Simulations with few acknowledged writes would prove nothing.
+        assert!(total.acknowledged > runs * 15, "{name}: {total:?}");
+        assert!(was_active(&total), "{name} has too little activity: {total:?}");
+    }
+}
+
+fn all_above(limit: u64, counts: &[u64]) -> bool {
+    counts.iter().all(|count| *count > limit)
 }
 
 fn plan(name: &str) -> Plan {
@@ -42,268 +42,224 @@ fn plan(name: &str) -> Plan {
 
 #[test]
 fn invariants_hold_in_the_swarm() {
-    let total = campaign("swarm", 1400);
-    for count in [
-        total.java_starts,
-        total.repairs,
-        total.changes,
-        total.refused,
-        total.held,
-        total.repeated,
-        total.expirations,
-        total.evictions,
-        total.linearizable_reads,
-        total.keeper_replies,
-        total.awaited_turns,
-        total.open_batches,
-        total.portions,
-    ] {
-        assert!(count > 100, "{total:?}");
-    }
+    campaign("swarm", 1400, |total| {
+        let counts = [
+            total.java_starts,
+            total.repairs,
+            total.changes,
+            total.refused,
+            total.held,
+            total.repeated,
+            total.expirations,
+            total.evictions,
+            total.linearizable_reads,
+            total.keeper_replies,
+            total.awaited_turns,
+            total.open_batches,
+            total.portions,
+        ];
+        all_above(100, &counts)
+    });
 }
 
 #[test]
 fn invariants_hold_with_three_servers() {
-    let total = campaign("three", 80);
-    for count in [
-        total.synced_reads,
-        total.diffs,
-        total.log_reads,
-        total.hand_overs,
-        total.truncations,
-        total.snapshots,
-        total.installs,
-        total.own_snapshots,
-        total.disk_failures,
-        total.wipes,
-        total.renewals,
-        total.expirations,
-        total.events,
-    ] {
-        assert!(count > 0, "{total:?}");
-    }
+    campaign("three", 80, |total| {
+        let counts = [
+            total.synced_reads,
+            total.diffs,
+            total.log_reads,
+            total.hand_overs,
+            total.truncations,
+            total.snapshots,
+            total.installs,
+            total.own_snapshots,
+            total.disk_failures,
+            total.wipes,
+            total.renewals,
+            total.expirations,
+            total.events,
+        ];
+        all_above(0, &counts)
+    });
 }
 
 #[test]
 fn invariants_hold_with_seven_servers() {
-    campaign("seven", 20);
+    campaign("seven", 20, |_| true);
 }
 
 #[test]
 fn invariants_hold_with_damaged_files() {
-    let total = campaign("damaged", 20);
-    assert!(total.damages > 0 && total.repairs > 0, "{total:?}");
+    campaign("damaged", 20, |total| total.damages > 0 && total.repairs > 0);
 }
 
 #[test]
 fn the_best_history_survives_restores_and_emptied_majorities() {
-    let total = campaign("disasters", 200);
-    assert!(total.wipes > 0 && total.repairs > 0, "{total:?}");
+    campaign("disasters", 200, |total| total.wipes > 0 && total.repairs > 0);
 }
 
 #[test]
 fn keepers_operations_agree_with_the_model_under_changing_leaders() {
     for plan in ["keeper", "keeper-with-observers"] {
-        let total = campaign(plan, 10);
-        assert!(total.keeper_replies > 100 && total.subtrees_removed > 10, "{total:?}");
+        campaign(plan, 10, |total| {
+            total.keeper_replies > 100 && total.subtrees_removed > 10
+        });
     }
 }
 
 #[test]
 fn invariants_hold_when_servers_switch_to_java_and_back() {
-    let total = campaign("mixed", 40);
-    for count in [total.java_starts, total.starts_for_both, total.repairs] {
-        assert!(count > 0, "{total:?}");
-    }
+    campaign("mixed", 40, |total| {
+        let counts = [total.java_starts, total.starts_for_both, total.repairs];
+        all_above(0, &counts)
+    });
 }
 
 #[test]
 fn invariants_hold_when_the_zxid_counter_runs_out() {
-    let total = campaign("counter", 40);
-    assert!(total.hand_overs > 30, "{total:?}");
+    campaign("counter", 40, |total| total.hand_overs > 30);
 }
 
 #[test]
 fn invariants_hold_under_frequent_faults() {
-    campaign("rough", 25);
+    campaign("rough", 25, |_| true);
 }
 
 #[test]
 fn invariants_hold_when_servers_join_and_leave() {
-    let total = campaign("changing", 40);
-    assert!(total.changes > 100, "{total:?}");
+    campaign("changing", 40, |total| total.changes > 100);
 }
 
 #[test]
 fn invariants_hold_under_constant_membership_changes() {
-    campaign("changing-fast", 30);
+    campaign("changing-fast", 30, |_| true);
 }
 
 #[test]
 fn invariants_hold_with_observer_masters() {
-    campaign("observer-masters", 30);
+    campaign("observer-masters", 30, |_| true);
 }
 
 #[test]
 fn invariants_hold_with_observers_that_write_no_log() {
-    let total = campaign("observers-without-log-get-votes", 20);
-    assert!(total.changes > 50, "{total:?}");
+    campaign("observers-without-log-get-votes", 20, |total| total.changes > 50);
 }
 
 #[test]
 fn servers_on_nearly_full_disks_make_way_for_others() {
-    let total = campaign("low-disks", 30);
-    assert!(total.refused > 100 && total.hand_overs > 60, "{total:?}");
-    campaign("low-disks-of-five", 10);
+    campaign("low-disks", 30, |total| total.refused > 100 && total.hand_overs > 60);
+    campaign("low-disks-of-five", 10, |_| true);
 }
 
 #[test]
 fn a_healthy_quorum_serves_while_the_others_are_half_broken() {
     for (name, seeds) in [("lasting", 80), ("lasting-of-five", 40)] {
-        let total = campaign(name, seeds);
         // Some fault must have lasted until the limit for silence.
-        assert!(total.outage_ms > 1000, "{total:?}");
+        campaign(name, seeds, |total| total.outage_ms > 1000);
     }
 }
 
 #[test]
 fn connections_outlive_changes_of_leader() {
-    let total = campaign("held", 100);
-    assert!(total.held > 500 && total.hand_overs > 100, "{total:?}");
+    campaign("held", 100, |total| total.held > 500 && total.hand_overs > 100);
 }
 
 #[test]
 fn writes_in_flight_outlive_changes_of_leader() {
-    let total = campaign("writing", 200);
-    assert!(total.repeated > 200, "{total:?}");
+    campaign("writing", 200, |total| total.repeated > 200);
 }
 
 #[test]
 fn invariants_hold_with_queues_and_shortcuts() {
     for (name, seeds) in [("queues", 30), ("queues-changing", 15)] {
-        let total = campaign(name, seeds);
-        assert!(total.shortcuts > seeds * 100 && total.portions > seeds, "{total:?}");
+        campaign(name, seeds, |total| {
+            total.shortcuts > seeds * 100 && total.portions > seeds
+        });
     }
 }
 
 #[test]
 fn invariants_hold_while_batches_wait_for_clients() {
     for (name, seeds) in [("gathering-changing", 15), ("gathering-alone", 15)] {
-        let total = campaign(name, seeds);
-        assert!(total.open_batches > seeds * 20, "{total:?}");
+        campaign(name, seeds, |total| total.open_batches > seeds * 20);
     }
 }
 
 #[test]
 fn invariants_hold_on_a_standalone_server() {
-    let total = campaign("standalone", 60);
-    for count in [
-        total.shortcuts,
-        total.portions,
-        total.own_snapshots,
-        total.disk_failures,
-        total.starts_for_both,
-        total.renewals,
-        total.expirations,
-        total.events,
-    ] {
-        assert!(count > 0, "{total:?}");
-    }
+    campaign("standalone", 60, |total| {
+        let counts = [
+            total.shortcuts,
+            total.portions,
+            total.own_snapshots,
+            total.disk_failures,
+            total.starts_for_both,
+            total.renewals,
+            total.expirations,
+            total.events,
+        ];
+        all_above(0, &counts)
+    });
 }
 
-/// Regression test for seeds that failed in earlier campaigns, including these:
-///
-/// - 84443: a leader was slow to learn that a quorum had stored its history, and the checker reported a false
-///   violation.
-/// - 80932 and 86879: a leader completed a membership change that left it ineligible to lead.
-/// - 36301081: a client reconnected, and a follower applied a reply meant for the old connection to the new one.
-/// - 52020153: a server with a wiped disk looked for the leader too rarely, and missed a whole series of short epochs.
-/// - 54023535: the checks that assume no faults began while the leader was still shutting down.
-/// - 57000643: a Java server left a partly written log file in place, which was later mistaken for a corrupt one.
-/// - 57026651: the simulator left a gap in a Java server's unsynced log.
-/// - 58003052: a server with a wiped disk became leader again, because its former followers still named it as leader.
-/// - 7222: a winner waited for a half-broken voter, because the healthy one had already accepted the same epoch.
-/// - 142908: a healthy server was avoided, because it had joined the half-broken leader instead of leading.
-/// - 102195: the voters of a healthy winner never came at the same time.
-/// - 1322: a write arrived while its session ended in portions, and the checker did not know the refusal.
-/// - 238029: a stopping leader refused a waiting handshake after a waiting closeSession, which the checker had not seen.
-/// - 1181, 6694: a write took effect, but got the error for a late write with the same xid through an observer master.
-/// - 10000: a new leader left its first transactions unproposed until the next event.
-/// - 10679, 11219: in every round, a server decided before it had heard the better vote of a voter that was being added.
-/// - 20695: a new leader read the acknowledgement of `NEWLEADER` after a long pause, and resumed an expired session.
-/// - 5567, 10234: a close was lost when its server returned to the same leader through an observer master.
-/// - 5739: a session got grace for a connection that its client had left.
-/// - 25577, 47011: a session expired while its observer, behind a master, still had the connection.
-/// - 1173, 17900: old notifications, repeated on new connections, made a healthy quorum look set back.
-/// - 50846, 80952: a founding member crashed before its first fsync, and brought a new id into the ensemble through Java.
-/// - 55376: a removed server refused the ensemble, whose voters had agreed on another id after running Java.
-/// - 2836, 72607: a report that was held up between two stalls made an active session look dead, so it got no grace.
-/// - 85983: the last answer on an abandoned connection took the grace from the session's new server.
-/// - 71912, 99498: a close was lost while the upgrade of its local session was in flight.
-/// - 15295: a session began when a stalled link delivered its upgrade, and the checker had forgotten the stall.
-/// - 10004: the simulator shortened a pause, and so reordered the packets of one connection.
-/// - 15793, 15901: the longest copy waited for a lost vote until the others had elected a shorter one.
-/// - 1264: a damaged voter had the longest history beside one that was never filled, and no operator accepted the loss.
-/// - 50733: a repeated notification from the founding made empty voters forget the data that they had just heard of.
+/// Seeds that once found a fault which has no test of its own. The protocol has changed since, so a seed may no longer
+/// reach its fault. Remove a line when the fault gets a scenario or a unit test.
 #[test]
+#[ignore = "long form: old seeds, which are random ones today"]
 fn previously_failing_seeds_pass() {
-    for (name, seed) in [
-        ("disasters", 50733),
-        ("damaged", 1264),
-        ("disasters", 10004),
-        ("disasters", 15793),
-        ("disasters", 15901),
-        ("seven", 84443),
-        ("changing-fast", 80932),
-        ("changing-fast", 86879),
-        ("mixed", 34_000_199),
-        ("changing-fast", 36_001_067),
-        ("changing-fast", 36_101_117),
-        ("mixed", 36_200_280),
-        ("mixed", 36_200_673),
-        ("mixed", 36_202_889),
-        ("rough", 36_301_081),
-        ("rough", 52_020_153),
-        ("low-disks", 54_023_535),
-        ("mixed", 57_000_643),
-        ("mixed", 57_026_651),
-        ("flood", 58_003_052),
-        ("lasting", 7222),
-        ("lasting", 142_908),
-        ("lasting-of-five", 102_195),
-        ("queues-changing", 1322),
-        ("held", 238_029),
-        ("keeper-with-observers", 1181),
-        ("keeper-with-observers", 6694),
-        ("gathering-changing", 10_000),
-        ("gathering-changing", 10_679),
-        ("gathering-changing", 11_219),
-        ("gathering-changing", 20_695),
-        ("swarm", 1173),
-        ("swarm", 2836),
-        ("swarm", 5567),
-        ("swarm", 5739),
-        ("swarm", 15_295),
-        ("swarm", 10_234),
-        ("swarm", 17_900),
-        ("swarm", 13_330),
-        ("swarm", 25_577),
-        ("swarm", 47_011),
-        ("swarm", 50_846),
-        ("swarm", 72_607),
-        ("swarm", 55_376),
-        ("swarm", 71_912),
-        ("swarm", 80_952),
-        ("swarm", 85_983),
-        ("swarm", 99_498),
-    ] {
-        run(seed, plan(name)).unwrap();
+    let seeds: [(&str, &[u64]); _] = [
+        // A client reconnected, and a follower applied a reply meant for the old connection to the new one.
+        ("mixed", &[34_000_199]),
+        // A server that was told to stop twice listened to its leader again.
+        ("rough", &[36_301_081]),
+        // A winner waited for a half-broken voter, because the healthy one had already accepted the same epoch.
+        ("lasting", &[7222]),
+        // A healthy server was avoided, because it had joined the half-broken leader instead of leading.
+        ("lasting", &[142_908]),
+        // The voters of a healthy winner never came at the same time.
+        ("lasting-of-five", &[102_195]),
+        // A write took effect, but got the error for a late write with the same xid through an observer master.
+        ("keeper-with-observers", &[1181, 6694]),
+        // A new leader left its first transactions unproposed until the next event.
+        ("gathering-changing", &[10_000]),
+        // A new leader read the acknowledgement of `NEWLEADER` after a long pause, and resumed an expired session.
+        ("gathering-changing", &[20_695]),
+        // A close was lost when its server returned to the same leader through an observer master.
+        ("swarm", &[5567, 10_234]),
+        // A session got grace for a connection that its client had left.
+        ("swarm", &[5739]),
+        // A session expired while its observer, behind a master, still had the connection.
+        ("swarm", &[25_577, 47_011]),
+        // Old notifications, repeated on new connections, made a healthy quorum look set back.
+        ("swarm", &[1173, 17_900]),
+        // A founding member crashed before its first fsync, and brought a new id into the ensemble through Java.
+        ("swarm", &[50_846, 80_952]),
+        // A removed server refused the ensemble, whose voters had agreed on another id after running Java.
+        ("swarm", &[55_376]),
+        // A burst of late reports made an active session look dead, so it got no grace.
+        ("swarm", &[2836]),
+        // The last answer on an abandoned connection took the grace from the session's new server.
+        ("swarm", &[85_983]),
+        // A close was lost while the upgrade of its local session was in flight.
+        ("swarm", &[71_912, 99_498]),
+        // This seed came with evictions. Its fault was not written down.
+        ("swarm", &[13_330]),
+        // The longest copy waited for a lost vote until the others had elected a shorter one.
+        ("disasters", &[15_793, 15_901]),
+        // A repeated notification from the founding made empty voters forget the data that they had just heard of.
+        ("disasters", &[50_733]),
+    ];
+    for (name, seeds) in seeds {
+        for seed in seeds {
+            run(*seed, plan(name)).unwrap_or_else(|violation| panic!("{name}, seed {seed}: {violation}"));
+        }
     }
 }
 
 #[test]
 fn runs_are_deterministic() {
-    for seed in 7..12 {
+    for seed in zebu_seeds::seeds(12) {
         assert_eq!(run(seed, Plan::default()), run(seed, Plan::default()));
         assert_eq!(run(seed, plan("swarm")), run(seed, plan("swarm")));
     }
@@ -397,11 +353,13 @@ const LATE: [(Bug, &str, u64); 3] = [
 ];
 
 #[test]
+#[ignore = "long form: searches for fault switches"]
 fn injected_bugs_are_found_quickly() {
     are_found(&SOON);
 }
 
 #[test]
+#[ignore = "long form: searches for fault switches"]
 fn rarely_triggered_injected_bugs_are_found() {
     are_found(&LATE);
 }

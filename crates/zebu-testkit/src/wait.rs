@@ -7,6 +7,8 @@ use anyhow::{Result, ensure};
 /// Time limit for each wait of a test. Shorter than the usual session timeout of 30 seconds, so that a test which waits
 /// for a connection to be closed does not pass merely because the session expires.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// Time between two looks. Without a pause, a test would take the CPU from the servers that it waits for.
+const PAUSE: Duration = Duration::from_millis(2);
 
 /// Polls a condition until it is true.
 ///
@@ -17,7 +19,7 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out: {what}");
-        std::thread::yield_now();
+        std::thread::sleep(PAUSE);
     }
 }
 
@@ -32,6 +34,6 @@ pub fn within<T>(limit: Duration, what: &str, mut look: impl FnMut() -> Result<O
             return Ok(found);
         }
         ensure!(Instant::now() < deadline, "waited {limit:?} in vain until {what}");
-        std::thread::sleep(Duration::from_millis(2));
+        std::thread::sleep(PAUSE);
     }
 }

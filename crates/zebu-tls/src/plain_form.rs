@@ -276,6 +276,7 @@ mod tests {
     /// Parsing a malformed certificate must never panic. The server parses certificates from unauthenticated clients,
     /// so a panic would let anyone crash it.
     #[test]
+    #[ignore = "long form: damages each byte in turn"]
     fn damaged_certificates_are_read_without_panic() {
         let mut params = CertificateParams::new(["client".to_owned(), "10.0.0.1".to_owned()]).unwrap();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);

@@ -21,12 +21,11 @@ static MEMORY: PeakAlloc = PeakAlloc;
 /// Lets only one target run at a time, so that all memory in use belongs to a single input.
 static TURN: Mutex<()> = Mutex::new(());
 
-/// Number of mutated inputs for each target.
+/// Number of mutated inputs for each target in the long form. Each seed gives one.
 const MUTATIONS: u64 = 10_000;
 /// Number of mutated inputs for the targets that are slow in a debug build: `config` compares an unknown key with each
 /// known one, and `certificate_chain` verifies many signatures.
 const MUTATIONS_IF_SLOW: u64 = 2000;
-const SEED: u64 = 0x7a65_6275;
 /// Maximum memory use for one input. It allows for fixed buffers and several copies of the input's contents.
 const MEMORY_BYTES_MAX: usize = 16 << 20;
 const MEMORY_PER_BYTE_MAX: usize = 1 << 10;
@@ -81,15 +80,14 @@ fn replay(name: &str) {
         check(target, file, bytes);
     }
     let inputs: Vec<&[u8]> = files.iter().map(|(_, bytes)| &bytes[..]).collect();
-    let mut mutator = Mutator::new(SEED);
     let count = if matches!(name, "config" | "certificate_chain") {
         MUTATIONS_IF_SLOW
     } else {
         MUTATIONS
     };
-    for number in 0..count {
-        let bytes = mutator.mutate(&inputs);
-        check(target, &format!("mutation {number}"), &bytes);
+    for seed in zebu_seeds::seeds(count) {
+        let bytes = Mutator::new(seed).mutate(&inputs);
+        check(target, &format!("mutation {seed}"), &bytes);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::env;
 use std::ffi::OsString;
+use std::process::Command;
 
 /// Returns the cargo that has started xtask, or else the one in `PATH`.
 ///
@@ -9,4 +10,11 @@ use std::ffi::OsString;
 /// for each dependency from the `rust-toolchain.toml` that some of them ship.
 pub(crate) fn program() -> OsString {
     env::var_os("CARGO").unwrap_or_else(|| "cargo".into())
+}
+
+/// Returns a command that runs cargo at the lowest priority, so that other steps are not slowed down.
+pub(crate) fn in_spare_time() -> Command {
+    let mut command = Command::new("nice");
+    command.args(["-n", "19"]).arg(program());
+    command
 }

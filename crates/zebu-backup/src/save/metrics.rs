@@ -119,6 +119,7 @@ mod tests {
     use crate::save::Save;
 
     #[test]
+    #[ignore = "long form: waits for timeouts"]
     fn lag_rises_without_servers_after_a_transaction_from_the_future() {
         let (dir, mut tree) = (tempfile::tempdir().unwrap(), Tree::new(Settings::default()));
         let (data, file) = (dir.path().join("data"), dir.path().join("zoo.cfg"));

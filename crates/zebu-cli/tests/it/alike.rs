@@ -35,6 +35,7 @@ fn lines_with(option: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn every_command_takes_its_server_from_option_file_or_variable_in_this_order() {
     let terminal = Terminal::new("127.0.0.1:variable");
     terminal.write("options", "server=127.0.0.1:file");
@@ -107,6 +108,7 @@ fn options_file_holds_a_login() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn with_json_every_failure_is_one_document() {
     let terminal = Terminal::new(ports::refusing());
     let lines = lines_with("--json");
@@ -225,6 +227,7 @@ fn history_and_its_advice_follow_the_chroot() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn second_server_is_refused_wherever_it_stands() {
     let terminal = Terminal::new(ports::refusing());
     let lines = lines_with("-s, --server")

@@ -187,6 +187,7 @@ fn single_copies_need_no_myid_and_are_listed_with_the_gap_between_them() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn killed_backup_and_killed_server_leave_no_gap() {
     for kind in [Kind::Standalone, Kind::Leader] {
         let mut site = Site::new(kind);
@@ -375,6 +376,7 @@ fn wiped_ensemble_is_recognized_by_its_identity_although_all_its_nodes_are_newer
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn restarts_before_the_first_transaction_and_single_copies_in_between_leave_no_gap() {
     for kind in [Kind::Standalone, Kind::Leader] {
         let mut site = Site::new(kind);
@@ -441,6 +443,7 @@ fn backup_in_format_1_is_read_and_continued() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn old_snapshots_are_thinned_out_while_the_backup_follows() {
     let site = Site::new(Kind::Standalone);
     let mut backup = site.follow("--snapshot-every 1s");

@@ -174,7 +174,7 @@ fn every_way_of_copying_a_random_tree_gives_the_same_data_acls_versions_and_coun
     fs::write(source.dir.path().join("login"), LOGIN).unwrap();
     let (mut here, mut there) = (logged_in(&source), logged_in(&other));
     let mut trees = Vec::new();
-    for seed in 0..12 {
+    for seed in zebu_seeds::seeds(12) {
         let detour = if seed % 2 == 0 { DIRECT } else { LIKE_JAVA };
         let [near, far] = [&source, &other].map(|scene| format!("--auth-file login -s {}", relay(scene, detour)));
         let root = format!("/tree{seed}");
@@ -225,6 +225,7 @@ fn every_way_of_copying_a_random_tree_gives_the_same_data_acls_versions_and_coun
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn lost_replies_raise_no_number_twice() {
     let scene = Scene::new("");
     let node = |n| {

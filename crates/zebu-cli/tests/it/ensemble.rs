@@ -433,6 +433,7 @@ fn changes_need_permission() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn permission_of_an_address_does_not_replace_an_enforced_login() {
     let servers = Servers::start("enforce.auth.enabled=true\nenforce.auth.schemes=digest");
     let mut client = Session::new(servers.at(1), 40_000);

@@ -132,6 +132,7 @@ fn single_server() -> (Serving, Terminal, [String; 2]) {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn examples_for_a_single_server_run() {
     let (server, terminal, [secure, admin]) = single_server();
     let (at, data) = (server.address(), server.data().display().to_string());
@@ -205,6 +206,7 @@ fn examples_for_a_single_server_run() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn examples_of_the_shell_run() {
     let (_server, terminal, _) = single_server();
     let at = &terminal.server;
@@ -254,6 +256,7 @@ fn shell_examples(terminal: &Terminal, name: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn examples_for_an_ensemble_run() {
     let (_single, mut terminal, [secure, _]) = single_server();
     let lines = [

@@ -40,6 +40,7 @@ fn relay_each(listener: &TcpListener, to: SocketAddr, mut look: impl FnMut(usize
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn find_spares_a_node_that_is_changed_or_replaced_at_any_moment() {
     let (server, terminal) = start();
     let (listener, mut other) = (TcpListener::bind("127.0.0.1:0").unwrap(), session(&server));
@@ -188,6 +189,7 @@ fn under_java_and_a_busy_parent_only_a_node_that_allows_no_child_needs_force() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes"]
 fn under_java_a_replacement_survives_where_the_counter_of_the_parent_cannot_show_it() {
     let (server, terminal) = start_without_fsync();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

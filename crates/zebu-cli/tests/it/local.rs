@@ -111,6 +111,7 @@ fn lost_quorum_comes_first_with_the_missing_servers() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn local_ensemble_names_the_members_that_do_not_serve() {
     let terminal = Terminal::new("");
     let line = format!("{SERVE} 3 -D db.autocreate=false >out 2>&1");

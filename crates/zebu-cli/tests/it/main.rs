@@ -8,6 +8,7 @@ mod backup;
 mod bench;
 mod check_config;
 mod copies;
+mod crowds;
 mod culprits;
 mod debug_log;
 mod descriptors;

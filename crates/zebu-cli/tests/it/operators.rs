@@ -166,6 +166,7 @@ fn strings(options: &[String]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "long form: starts many processes with TLS"]
 fn ensemble_of_strimzi_serves_clients_with_certificates() {
     let ensemble = Operator {
         config: include_str!("../../../zebu-config/src/tests/operators/strimzi.cfg"),
@@ -180,6 +181,7 @@ fn ensemble_of_strimzi_serves_clients_with_certificates() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes with TLS"]
 fn ensemble_of_stackable_serves_tls_and_plain_text_on_one_port() {
     let ensemble = Operator {
         config: include_str!("../../../zebu-config/src/tests/operators/stackable.cfg"),
@@ -202,6 +204,7 @@ fn ensemble_of_stackable_serves_tls_and_plain_text_on_one_port() {
 }
 
 #[test]
+#[ignore = "long form: starts many processes with TLS"]
 fn ensemble_of_bitnami_serves_users_with_passwords_over_tls() {
     let ensemble = Operator {
         config: include_str!("../../../zebu-config/src/tests/operators/bitnami.cfg"),
@@ -244,6 +247,7 @@ QuorumLearner {
 }
 
 #[test]
+#[ignore = "long form: starts many processes with TLS"]
 fn ensemble_of_confluent_serves_clients_with_certificates() {
     let ensemble = Operator {
         config: include_str!("../../../zebu-config/src/tests/operators/confluent.cfg"),

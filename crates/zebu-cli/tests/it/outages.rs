@@ -156,6 +156,7 @@ fn status_names_damage_and_the_step_that_ends_the_outage() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn empty_voter_serves_no_reads_once_it_has_heard_of_data() {
     ["true", "false"].into_iter().for_each(check_no_empty_reads);
 }
@@ -202,6 +203,7 @@ fn empty_voters_wait_for_a_former_standalone_server_that_misses_its_only_log() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn machines_with_test_writes_do_not_serve_in_place_of_the_running_survivor() {
     let mut members = containers(3);
     for index in [1, 2] {
@@ -229,6 +231,7 @@ fn machines_with_test_writes_do_not_serve_in_place_of_the_running_survivor() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn empty_voter_makes_no_quorum_for_an_old_member_against_standalone_writes() {
     let mut members = containers(3);
     (0..3).for_each(|index| members.kill(index));
@@ -249,6 +252,7 @@ fn empty_voter_makes_no_quorum_for_an_old_member_against_standalone_writes() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn empty_voter_makes_no_quorum_for_an_old_member_against_a_damaged_one() {
     let mut members = containers(3);
     (0..3).for_each(|index| members.kill(index));
@@ -284,6 +288,7 @@ fn refusing_member_fills_an_emptied_voter_without_the_third_only_after_a_restart
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn status_names_different_histories_if_a_survivor_has_run_standalone() {
     let mut members = Members::prepare(&Setup::default(), &Place::loopback_free(3).unwrap());
     (0..3).for_each(|index| members.run(index));

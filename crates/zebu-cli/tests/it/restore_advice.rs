@@ -79,6 +79,7 @@ fn between<'t>(text: &'t str, start: &str, end: &str) -> &'t str {
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn printed_command_lets_a_late_member_join_whether_or_not_the_others_serve() {
     let mut late = Late::new();
     for options in ["--dry-run", "", ""] {
@@ -112,6 +113,7 @@ fn printed_command_lets_a_late_member_join_whether_or_not_the_others_serve() {
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn member_gets_no_epoch_of_its_own_while_the_others_serve_and_joins_as_advised() {
     let mut late = Late::new();
     late.run("cp -R 3/data old", 0);
@@ -141,6 +143,7 @@ fn member_gets_no_epoch_of_its_own_while_the_others_serve_and_joins_as_advised()
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn dry_run_on_the_own_data_prints_the_command_of_the_real_run() {
     let mut late = Late::new();
     late.stop();
@@ -152,6 +155,7 @@ fn dry_run_on_the_own_data_prints_the_command_of_the_real_run() {
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn newer_writes_come_back_from_the_old_data() {
     let mut late = Late::new();
     late.run("zebu put /value newest", 0);
@@ -199,6 +203,7 @@ fn new_directories_get_equal_data_and_damage_names_a_moment_that_can_be_restored
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn later_writes_come_from_the_source_if_no_member_has_them() {
     let mut late = Late::new();
     late.stop();
@@ -213,6 +218,7 @@ fn later_writes_come_from_the_source_if_no_member_has_them() {
 }
 
 #[test]
+#[ignore = "long form: each restore waits 3 s for stopped members"]
 fn late_members_form_no_quorum_with_the_old_data() {
     let mut late = Late::new();
     late.stop();

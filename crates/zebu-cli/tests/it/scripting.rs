@@ -89,6 +89,7 @@ fn lock_excludes_others_and_passes_on_signals_and_exit_codes() {
 
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "long form: waits for timeouts"]
 fn all_processes_of_the_command_end_when_the_lock_is_in_doubt() {
     let server = Serving::start(serve());
     let [mut killed, mut unguarded, mut deleted, mut cut_off] =

@@ -119,6 +119,7 @@ fn any_member_ends_the_sessions_of_any_other() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn the_end_waits_for_a_paused_server_and_outlasts_the_leader() {
     let (mut members, leader) = start("");
     let (asked, log) = (members.address((leader + 1) % 3), members.ensemble.member(leader).log());

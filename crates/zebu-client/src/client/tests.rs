@@ -247,7 +247,7 @@ fn random_answers_are_errors_or_values_and_never_panics() {
             }
         }) as Step
     };
-    for seed in 1..=150 {
+    for seed in zebu_seeds::seeds(300) {
         // The client retries a read after losing its connection, so the mock server must be scripted to handle two
         // connections.
         let server = FakeServer::start(vec![steps(seed), steps(seed + 3)]);

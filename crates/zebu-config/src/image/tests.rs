@@ -631,6 +631,7 @@ fn history_in_an_anonymous_volume_does_not_hide_a_volume_that_is_added_later() {
 }
 
 #[test]
+#[ignore = "long form: tries a thousand setups"]
 fn next_container_finds_the_log_where_the_first_has_put_it() {
     let all = [
         "/data",

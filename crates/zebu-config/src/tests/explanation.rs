@@ -142,6 +142,8 @@ fn secrets_are_not_in_the_explanation() {
 }
 
 proptest! {
+    #![proptest_config(zebu_seeds::cases(256))]
+
     /// `explain` and `Config::load` must return the same configuration or the same error.
     #[test]
     fn explanation_agrees_with_the_start(lines in prop::collection::vec((key(), value()), 0..8)) {

@@ -53,6 +53,8 @@ pub(super) fn value() -> impl Strategy<Value = String> {
 }
 
 proptest! {
+    #![proptest_config(zebu_seeds::cases(1000))]
+
     #[test]
     fn no_configuration_panics_and_every_accepted_one_is_consistent(
         lines in prop::collection::vec((key(), value()), 0..12),

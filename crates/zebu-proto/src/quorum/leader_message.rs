@@ -466,6 +466,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn messages_survive_a_round_trip(message in message(b"some bytes")) {
             let bytes = message.to_vec();

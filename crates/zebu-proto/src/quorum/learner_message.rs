@@ -448,6 +448,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn messages_survive_a_round_trip(message in message(b"body", &[("ip", "127.0.0.1"), ("", "")])) {
             let bytes = message.to_vec();

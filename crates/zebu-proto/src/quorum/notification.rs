@@ -409,6 +409,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
             #[test]
             fn messages_round_trip(
                 state in 0..4,

@@ -425,6 +425,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn encoding_round_trips_and_truncated_input_is_incomplete(
             kind: i32,

@@ -163,6 +163,8 @@ fn ticket_cache_of_kinit_is_read() {
 }
 
 proptest! {
+    #![proptest_config(zebu_seeds::cases(256))]
+
     #[test]
     fn any_bytes_are_read_without_a_panic(bytes: Vec<u8>, place in 0_usize..4000, value: u8) {
         for start in [&[5, 2][..], &[5, 4, 0, 0], &[5, 3], &[]] {

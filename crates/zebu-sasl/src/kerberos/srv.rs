@@ -224,6 +224,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn any_reply_is_read_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(reply) = Packet::parse(&bytes) {

@@ -182,6 +182,7 @@ fn close_behind_unread_replies_is_carried_out_when_the_server_ends_the_connectio
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn quiet_client_whose_write_waits_loses_its_connection_and_not_its_session() {
     let dir = tempfile::tempdir().unwrap();
     let disk = Arc::new(StalledDisk::default());
@@ -349,6 +350,7 @@ fn a_follower_whose_tree_differs_reports_it_while_it_follows() {
 }
 
 #[test]
+#[ignore = "long form: writes 70 MB"]
 fn follower_with_a_client_gets_the_log_after_a_short_gap_and_the_tree_after_a_long_one() {
     let voters = Voters::start_with(3, |config| {
         config.ensemble.sync_limit_ticks = NonZeroU32::new(20);

@@ -90,6 +90,7 @@ fn requests_above_the_throttle_wait_for_their_turn() {
 
 /// A waiting connection must always be woken, even if the wakeup is sent just as the connection starts to wait.
 #[test]
+#[ignore = "long form: writes thousands of transactions"]
 fn throttled_connections_never_miss_a_wakeup() {
     let running = start(throttle_one);
     std::thread::scope(|threads| {
@@ -256,6 +257,7 @@ fn latency_is_measured_until_the_reply() {
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn session_timeout_restarts_after_a_late_reply() {
     let running = start(|config| {
         config.tick_time_ms = 100;

@@ -264,8 +264,10 @@ mod tests {
         let writer = server.shared.storage.store.log_writer(Zxid(1000));
         let mut log = Log::start(&server.shared, writer).unwrap();
         log.hand_over(batch(&server.shared));
-        assert_eq!(end_of(server).unwrap_err().code, ExitCode::UnexpectedError);
         log.stop();
+        // A server that stops waits until nothing refers to its state.
+        drop(log);
+        assert_eq!(end_of(server).unwrap_err().code, ExitCode::UnexpectedError);
         drop(client);
     }
 }

@@ -34,6 +34,7 @@ impl Drop for End<'_> {
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn a_flooding_client_does_not_delay_others() {
     let running = start(|_| {});
     let flooding = Session::new(running.address, 30_000);

@@ -166,6 +166,7 @@ fn pipelined_large_reads_after_a_write_are_answered() {
 
 /// The client reads so little in one timeout that the kernel does not report the socket as writable.
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn a_slow_reader_keeps_its_session() {
     let running = start(|_| {});
     let mut client = Session::new(running.address, 8000);

@@ -24,6 +24,8 @@ mod tls;
 mod words;
 
 use std::net::SocketAddr;
+use std::num::NonZeroU64;
+use std::path::Path;
 
 use zebu_server::{Config, Server};
 
@@ -34,9 +36,16 @@ struct Running {
     dir: tempfile::TempDir,
 }
 
+/// Like [`Config::for_test`], but with small log files. Tests copy and read whole files, which takes long at 64 MiB.
+fn config_in(dir: &Path) -> Config {
+    let mut config = Config::for_test(dir);
+    config.storage.pre_alloc_bytes = NonZeroU64::new(256 << 10);
+    config
+}
+
 fn start(configure: impl FnOnce(&mut Config)) -> Running {
     let dir = tempfile::tempdir().unwrap();
-    let mut config = Config::for_test(dir.path());
+    let mut config = config_in(dir.path());
     configure(&mut config);
     let server = Server::start(config).unwrap();
     Running {

@@ -335,14 +335,12 @@ fn many_handshakes_at_once_all_succeed() {
     let tunnel = server.tunnel("alice");
     let mut plain = Session::new(server.running.address, 30_000);
     thread::scope(|threads| {
-        let connecting: Vec<_> = (0..8)
-            .map(|_| threads.spawn(|| (0..25).map(|_| tunnel.client()).collect::<Vec<_>>()))
-            .collect();
+        for _ in 0..8 {
+            // Each client is dropped at once, because its tunnel takes several descriptors.
+            threads.spawn(|| (0..25).for_each(|_| assert_ne!(tunnel.client().id(), 0)));
+        }
         for _ in 0..100 {
             assert_eq!(plain.ask(&Op::set("/", b"", -1)).err, 0);
-        }
-        for client in connecting.into_iter().flat_map(|thread| thread.join().unwrap()) {
-            assert_ne!(client.id(), 0);
         }
     });
 }

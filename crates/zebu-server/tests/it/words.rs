@@ -368,58 +368,6 @@ fn the_trace_mask_is_stored() {
 }
 
 #[test]
-fn long_listings_are_complete() {
-    const MANY: usize = 5000;
-    let running = start(|_| {});
-    let mut owner = Session::new(running.address, 30_000);
-    for number in 0..1000 {
-        owner.send(&Op::create_as(format!("/e{number:04}"), b"", Mode::Ephemeral));
-    }
-    for _ in 0..1000 {
-        assert_eq!(owner.reply().unwrap().err, 0);
-    }
-    for number in 0..MANY {
-        owner.send(&Op::ExistsAndWatch(format!("/watched/{number:05}")));
-    }
-    for _ in 0..MANY {
-        assert_eq!(owner.reply().unwrap().err, -101);
-    }
-    let others: Vec<Session> = (0..600).map(|_| Session::new(running.address, 30_000)).collect();
-    let by_session = running.word("wchc");
-    let paths: Vec<&str> = by_session
-        .lines()
-        .filter(|line| line.starts_with("\t/watched/"))
-        .collect();
-    assert_eq!(paths.len(), MANY);
-    assert!(paths.is_sorted());
-    assert_eq!(
-        running
-            .word("wchp")
-            .lines()
-            .filter(|line| line.starts_with("/watched/"))
-            .count(),
-        MANY
-    );
-    assert_eq!(
-        running.word("wchs"),
-        format!("1 connections watching {MANY} paths\nTotal watches:{MANY}\n")
-    );
-    let dump = running.word("dump");
-    assert_eq!(dump.lines().filter(|line| line.starts_with("\t/e")).count(), 1000);
-    for client in others.iter().chain([&owner]) {
-        let session = format!("0x{:x}", client.id());
-        assert_eq!(dump.matches(&format!("\t{session}\n")).count(), 1, "as a session");
-        assert_eq!(
-            dump.matches(&format!("sessionId: {session}\n")).count(),
-            1,
-            "as a connection"
-        );
-    }
-    let cons = running.word("cons");
-    assert_eq!(cons.matches(",sid=0x").count(), 601);
-}
-
-#[test]
 fn a_long_unread_reply_does_not_delay_other_words() {
     let running = start(|_| {});
     let mut client = Session::new(running.address, 30_000);
@@ -439,24 +387,6 @@ fn a_long_unread_reply_does_not_delay_other_words() {
     let answer = read_all(&mut lazy);
     assert_eq!(answer.lines().filter(|line| line.starts_with('\t')).count(), 8000);
     assert!(answer.ends_with("\n\n"));
-}
-
-#[test]
-fn clients_are_served_during_a_flood_of_words() {
-    let running = start(|_| {});
-    let mut client = Session::new(running.address, 30_000);
-    let mut sockets: Vec<(&[u8], TcpStream)> = Vec::new();
-    for number in 0..400 {
-        let words: [&[u8]; 8] = [b"mntr", b"cons", b"stat", b"dump", b"wchp", b"ruok", b"conf", b"crst"];
-        let mut socket = connect(running.address);
-        let word = words[number % words.len()];
-        socket.write_all(word).unwrap();
-        sockets.push((word, socket));
-    }
-    client.create("/a", b"");
-    for (word, socket) in &mut sockets {
-        assert!(!read_all(socket).is_empty(), "{word:?}");
-    }
 }
 
 #[test]

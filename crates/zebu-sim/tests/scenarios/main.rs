@@ -46,17 +46,21 @@ use zebu_sim::{Bug, Ensemble, Plan, Violation, find};
 
 /// Runs a scenario with several seeds. The runs differ only in their message delays.
 fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
-    for seed in 0..8 {
+    for seed in zebu_seeds::seeds(8) {
         if let Err(violation) = scenario(seed) {
             panic!("seed {seed}: {violation}");
         }
     }
 }
 
-/// Checks that a scenario passes normally, and that it detects each bug in `faults` with a seed that passes without it.
-/// Only a violation counts, from the simulator or from `require!`. A failed `assert!` is a broken scenario.
+/// Checks that a scenario passes normally. In the long form, it must also detect each bug in `faults` with a seed that
+/// passes without the bug. Only a violation counts, from the simulator or from `require!`. A failed `assert!` is a broken
+/// scenario.
 fn holds(plan: Plan, scenario: impl Fn(u64, Plan) -> Result<(), Violation>, faults: &[Bug]) {
     with_seeds(|seed| scenario(seed, plan));
+    if !zebu_seeds::is_long_form() {
+        return;
+    }
     for bug in faults {
         let found = (0..60).find_map(|seed| Some((seed, find(*bug, seed, plan, &scenario)?)));
         let (seed, violation) = found.unwrap_or_else(|| panic!("{bug:?} is not found"));

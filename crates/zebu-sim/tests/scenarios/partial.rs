@@ -158,7 +158,7 @@ fn a_voter_does_not_complete_the_quorum_of_a_replaced_leader() {
 /// both stay avoided.
 #[test]
 fn a_half_broken_voter_does_not_keep_the_healthy_ones_apart() {
-    for seed in 0..60 {
+    for seed in zebu_seeds::seeds(60) {
         let run = || {
             let mut ensemble = Ensemble::serving(seed, plan(3))?;
             let leader = ensemble.leader()?;
@@ -166,7 +166,7 @@ fn a_half_broken_voter_does_not_keep_the_healthy_ones_apart() {
             ensemble.impair(broken, Impairment::HalfDeaf, 0);
             ensemble.isolate(leader);
             ensemble.write(leader)?;
-            ensemble.run_for(seed * 40)?;
+            ensemble.run_for(seed % 60 * 40)?;
             ensemble.unblock();
             ensemble.check_service(&[leader, healthy], 6000)
         };

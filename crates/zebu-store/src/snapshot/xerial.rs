@@ -192,6 +192,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(256))]
+
         #[test]
         fn streams_survive_a_round_trip(bytes in prop::collection::vec(any::<u8>(), 0..100_000)) {
             prop_assert_eq!(decode(&encode(&bytes)).unwrap(), bytes);

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use zebu_proto::{Epoch, Zxid};
+use zebu_seeds::seeds;
 use zebu_store::sim_disk::{Fault, SimDisk, Tear};
 use zebu_store::{Compression, Disk as _, EpochFile, Epochs, Sections, Store, StoreError, StoreOptions};
 
@@ -124,7 +125,7 @@ fn acknowledged_data_survives_a_power_failure_at_each_operation() {
     let operations = whole.operations();
     assert!(operations > 100, "{operations}");
     for operation in 0..operations {
-        for seed in 0..4 {
+        for seed in seeds(20) {
             let disk = SimDisk::new(seed);
             disk.set_tear(if seed == 0 { Tear::Prefix } else { Tear::Sectors });
             disk.fail_at(operation, Fault::Crash);
@@ -211,7 +212,7 @@ fn acknowledged_data_survives_a_fault_while_the_log_is_zeroed() {
 
 #[test]
 fn acknowledged_data_survives_repeated_faults_of_every_kind() {
-    for seed in 0..150 {
+    for seed in seeds(150) {
         let disk = SimDisk::new(seed);
         let mut dice = Dice::new(seed + 1_000_000);
         let mut promised = Promised::default();
@@ -300,7 +301,7 @@ fn run_with_truncations(
 
 #[test]
 fn truncated_transactions_never_mix_with_the_new_history() {
-    for seed in 0..200 {
+    for seed in seeds(200) {
         let disk = SimDisk::new(seed);
         let mut dice = Dice::new(seed + 2_000_000);
         let mut history = ChangingHistory::default();
@@ -339,7 +340,7 @@ fn a_power_failure_during_a_large_batch_leaves_a_valid_log() {
     let whole = SimDisk::new(0);
     append(&whole, &mut 0).unwrap();
     for operation in 0..whole.operations() {
-        for seed in 0..6 {
+        for seed in seeds(30) {
             let disk = SimDisk::new(seed);
             disk.fail_at(operation, Fault::Crash);
             let mut flushed = 0;
@@ -382,7 +383,7 @@ fn a_failed_flush_is_final() {
 /// Regression test: when syncing a new directory's parent failed, the sync was not retried at the next startup.
 #[test]
 fn a_directory_that_one_start_failed_to_sync_is_synced_by_the_next() {
-    for seed in 0..20 {
+    for seed in seeds(100) {
         let disk = SimDisk::new(seed);
         disk.fail_at(disk.operations() + 1, Fault::Error);
         Store::open(Arc::new(disk.clone()), options()).unwrap_err();
@@ -433,7 +434,7 @@ fn a_power_failure_during_a_truncation_leaves_a_valid_log() {
     whole.kill();
     assert_eq!(truncate(&whole).unwrap(), Zxid(to));
     for operation in start..whole.operations() {
-        for seed in 0..4 {
+        for seed in seeds(20) {
             let disk = three_logs(seed);
             disk.kill();
             disk.fail_at(operation, Fault::Crash);
@@ -465,7 +466,7 @@ fn a_truncation_that_one_start_failed_to_sync_is_synced_by_the_next() {
     let start = whole.operations();
     truncate(&whole).unwrap();
     for operation in start..whole.operations() {
-        for seed in 0..8 {
+        for seed in seeds(40) {
             let context = format!("operation {operation}, seed {seed}");
             let disk = three_logs(seed);
             disk.kill();
@@ -532,7 +533,7 @@ fn failed_installation_and_two_failed_recoveries_lose_no_history() {
         for (second, third) in
             (0..RECOVERY_OPERATIONS).flat_map(|second| (0..RECOVERY_OPERATIONS).map(move |third| (second, third)))
         {
-            for seed in 0..12 {
+            for seed in seeds(12) {
                 let context = format!("operations {first}, {second} and {third}, seed {seed}");
                 let disk = prepare(seed);
                 assert!(fails(&disk, first, Fault::Error, &install), "{context}");
@@ -550,14 +551,16 @@ fn failed_installation_and_two_failed_recoveries_lose_no_history() {
             }
         }
     }
-    assert!(cases_with_three_faults > 0, "the faults must hit the recoveries");
+    if zebu_seeds::is_long_form() {
+        assert!(cases_with_three_faults > 0, "the faults must hit the recoveries");
+    }
 }
 
 /// Before truncation deletes newer snapshots, it must sync the one that it keeps. That snapshot may have been written
 /// by Java ZooKeeper, which does not sync its snapshots.
 #[test]
 fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
-    for seed in 0..20 {
+    for seed in seeds(100) {
         let disk = three_logs(seed);
         let path = Path::new("/zebu/version-2/snapshot.1e");
         let bytes = disk.contents(path).unwrap();
@@ -580,7 +583,7 @@ fn a_truncation_syncs_its_base_snapshot_before_removing_later_ones() {
 /// leader's data.
 #[test]
 fn the_marker_of_a_new_server_does_not_return_after_a_power_failure() {
-    for seed in 0..20 {
+    for seed in seeds(100) {
         let disk = SimDisk::new(seed);
         let marker = Path::new("/zebu/initialize");
         disk.damage(marker, |_| {});

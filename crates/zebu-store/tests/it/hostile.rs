@@ -49,7 +49,7 @@ fn changes() -> impl Strategy<Value = Vec<Change>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(300))]
+    #![proptest_config(zebu_seeds::cases(300))]
 
     #[test]
     fn a_changed_log_is_refused_or_yields_a_prefix_of_the_original(changes in changes()) {

@@ -141,7 +141,7 @@ fn java_zookeeper_and_zebu_recover_the_same_state_after_a_crash() {
             let mut ended = false;
             for fail_in in 0.. {
                 // Depending on the seed, all, some or none of the unsynced data survives.
-                for seed in 0..4 {
+                for seed in zebu_seeds::seeds(20) {
                     let (disk, store) = follower(seed, &options);
                     disk.fail_at(disk.operations() + fail_in, Fault::Crash);
                     ended = run(&store).is_ok() && !disk.has_crashed();

@@ -62,7 +62,7 @@ impl LogModel {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(zebu_seeds::cases(150))]
 
     #[test]
     fn the_log_matches_the_model(steps in steps()) {

@@ -20,7 +20,7 @@ fn histories_of_a_correct_store_pass() {
     let mut holds = 0;
     let mut syncs = 0;
     let mut events = 0;
-    for seed in 0..40 {
+    for seed in zebu_seeds::seeds(40) {
         let lost = [40, 10, 4, 2][usize::try_from(seed % 4).unwrap()];
         let report = check(&lossy(seed, 1500, lost));
         let shown: Vec<String> = report.violations.iter().take(5).map(ToString::to_string).collect();
@@ -31,10 +31,12 @@ fn histories_of_a_correct_store_pass() {
         syncs += report.syncs;
         events += report.events;
     }
-    assert!(resolved > 0, "no unanswered write was found out");
-    assert!(holds > 0, "nobody held the lock");
-    assert!(syncs > 0, "nobody read after a sync");
-    assert!(events > 0, "no event came");
+    if zebu_seeds::is_long_form() {
+        assert!(resolved > 0, "no unanswered write was found out");
+        assert!(holds > 0, "nobody held the lock");
+        assert!(syncs > 0, "nobody read after a sync");
+        assert!(events > 0, "no event came");
+    }
 }
 
 /// Generates correct histories from several seeds, and inserts the violation `plant` into each one where possible.

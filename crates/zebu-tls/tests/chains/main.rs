@@ -4,7 +4,7 @@
 //! first seeds, so the test needs no Java. They are those of JDK 17.0.21. Older updates fail with an exception when they
 //! compare an IPv4 address with a constraint for IPv6. With such a JDK or a later one in `PATH`:
 //!
-//! - `ZEBU_TEST_SEEDS=0..100000 cargo test -p zebu-tls --test chains` asks Java about other seeds.
+//! - `ZEBU_TEST_SEEDS=4000..100000 cargo test -p zebu-tls --test chains` asks Java about later seeds.
 //! - `ZEBU_RECORD=1` writes the file again, after a change of the generator or of what zebu accepts.
 
 #![allow(clippy::unwrap_used)]
@@ -81,7 +81,8 @@ fn compare_with_java(judged: &[Judged]) -> String {
     input.rewind().unwrap();
     let mut java = Command::new("java");
     java.arg(format!("{TESTDATA}/Chains.java"));
-    let output = java.arg(NOW.as_secs().to_string()).stdin(input).output().unwrap();
+    let output = java.arg(NOW.as_secs().to_string()).stdin(input).output();
+    let output = output.expect("seeds without a recorded verdict need `java`, 17.0.21 or later");
     let verdicts = String::from_utf8(output.stdout).unwrap();
     assert_eq!(
         verdicts.lines().count(),
@@ -108,29 +109,31 @@ fn compare_with_java(judged: &[Judged]) -> String {
 
 #[test]
 fn zebu_accepts_no_chain_that_java_refuses() {
-    if let Ok(seeds) = env::var("ZEBU_TEST_SEEDS") {
-        let (first, end) = seeds.split_once("..").expect("ZEBU_TEST_SEEDS=FIRST..END");
-        compare_with_java(&judge(first.parse().unwrap()..end.parse().unwrap(), true).0);
-        return;
-    }
     let (file, records) = (
         format!("{TESTDATA}/chains-in-java.txt"),
         env::var_os("ZEBU_RECORD").is_some(),
     );
-    let (judged, digest) = judge(RECORDED_SEEDS, records);
+    let seeds = match records {
+        true => RECORDED_SEEDS,
+        false => zebu_seeds::range(RECORDED_SEEDS.end),
+    };
+    let (judged, digest) = judge(seeds.start..seeds.end.min(RECORDED_SEEDS.end), records);
     if records {
         let lines = Vec::from_iter(compare_with_java(&judged).as_bytes().chunks(100).map(<[u8]>::to_vec));
         fs::write(&file, [digest.as_bytes(), b"\n", &lines.join(&b'\n'), b"\n"].concat()).unwrap();
     }
     let recorded = fs::read_to_string(file).unwrap();
     let (recorded_digest, marks) = recorded.split_once('\n').unwrap();
-    assert_eq!(
-        digest, recorded_digest,
-        "the cases have changed: run with ZEBU_RECORD=1"
-    );
     let marks = marks.replace('\n', "");
-    assert_eq!(marks.len(), judged.len());
-    for (Judged { seed, verdict, .. }, mark) in judged.iter().zip(marks.chars()) {
+    assert_eq!(marks.len(), RECORDED_SEEDS.count());
+    if judged.len() == marks.len() {
+        assert_eq!(
+            digest, recorded_digest,
+            "the cases have changed: run with ZEBU_RECORD=1"
+        );
+    }
+    for Judged { seed, verdict, .. } in &judged {
+        let mark = char::from(marks.as_bytes()[usize::try_from(*seed).unwrap()]);
         assert_eq!(
             verdict.is_ok(),
             mark == BOTH,
@@ -140,5 +143,9 @@ fn zebu_accepts_no_chain_that_java_refuses() {
     // A generator whose chains are nearly all valid, or nearly all invalid, would prove little.
     for mark in [BOTH, NEITHER] {
         assert!(marks.matches(mark).count() > marks.len() / 4, "{mark}");
+    }
+    let later = seeds.start.max(RECORDED_SEEDS.end)..seeds.end;
+    if !later.is_empty() {
+        compare_with_java(&judge(later, true).0);
     }
 }

@@ -100,6 +100,7 @@ fn password_is_unused_if_a_pem_key_is_not_encrypted() {
 }
 
 #[test]
+#[ignore = "long form: derives keys with very many rounds"]
 fn encrypted_pem_keys_open() {
     for name in [
         "pbes2-aes256.pem",
@@ -260,6 +261,7 @@ fn binary_stores_may_end_with_a_line_end() {
 }
 
 #[test]
+#[ignore = "long form: derives keys with very many rounds"]
 fn stores_with_indefinite_lengths_are_read() {
     for name in ["recipes/bouncy-castle.p12", "recipes/nss.p12"] {
         assert_eq!(fs::read(path(name)).unwrap()[..2], [0x30, 0x80]);

@@ -242,5 +242,5 @@ fn keepers_writes_behave_like_the_twins() {
         while pair.apply_next().is_some() {}
         pair.compare();
     });
-    assert!(subtrees.into_inner() > 0 || std::env::var_os("TREE_SEED").is_some());
+    assert!(subtrees.into_inner() > 0 || !zebu_seeds::is_long_form());
 }

@@ -6,7 +6,7 @@
 //! * [`capture`]: a snapshot equals the state at its zxid, whatever changes while the snapshot is read.
 //! * [`restore`]: restoring a snapshot over any other tree reproduces the snapshot's tree.
 //!
-//! A failure prints its seed. `TREE_SEED=<seed>` runs only that seed, `TREE_RUNS=<n>` changes the number of seeds.
+//! A failure prints its seed. `ZEBU_TEST_SEEDS=<seed>` runs only that seed.
 #![allow(clippy::unwrap_used, reason = "a test")]
 #![allow(
     clippy::cast_possible_truncation,

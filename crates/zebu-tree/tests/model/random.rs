@@ -1,24 +1,14 @@
 //! Random requests. They draw on only a few paths and values, so they often conflict.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-
 use zebu_proto::client::keeper::{KeeperWrite, KeeperWriteKind};
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
 use zebu_proto::{Acl, AclList, CreateMode, Id, OpCode, OwnerRules, Perms, RequestedAcl, Stat, Zxid};
 use zebu_tree::Settings;
 
-/// Runs a test with many seeds, or only with the seed in `TREE_SEED`. Prints the seed if the test fails.
-pub(crate) fn each_seed(runs: u64, test: impl Fn(&mut Random)) {
-    let number = |name: &str| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let seeds = match number("TREE_SEED") {
-        Some(seed) => seed..seed + 1,
-        None => 0..number("TREE_RUNS").unwrap_or(runs),
-    };
-    for seed in seeds {
-        if let Err(panic) = catch_unwind(AssertUnwindSafe(|| test(&mut Random::new(seed)))) {
-            eprintln!("replay with TREE_SEED={seed}");
-            resume_unwind(panic);
-        }
+/// Runs a test with the seeds that [`zebu_seeds`] chooses.
+pub(crate) fn each_seed(full_count: u64, test: impl Fn(&mut Random)) {
+    for seed in zebu_seeds::seeds(full_count) {
+        test(&mut Random::new(seed));
     }
 }
 

@@ -15,7 +15,7 @@ use crate::harness::install;
 pub fn run(context: &Context) -> Result<Tally> {
     let workspace = context.workspace();
     // With `--workspace`, libraries have the same features as in the step `unit`, so nothing is compiled twice.
-    context.run(Command::new(cargo::program()).args(["build", "--workspace", "--locked", "--example", "leader"]))?;
+    context.run(Command::new(cargo::program()).args(["build", "--workspace", "--locked", "--bin", "leader"]))?;
     let linters = install::pypi(context, install::LINTERS)?;
     let examples = workspace.root().join("examples");
     let mut tally = Tally::default();
@@ -37,7 +37,7 @@ pub fn run(context: &Context) -> Result<Tally> {
             "--cache-dir=/dev/null --config-file=interop/clickhouse/mypy.ini interop/clickhouse",
         ),
         (examples.join("configuration/run"), ""),
-        (workspace.target().join("debug/examples/leader"), ""),
+        (workspace.target().join("debug/leader"), ""),
         (examples.join("synchronization/run"), ""),
     ] {
         let mut command = Command::new(&program);

@@ -51,9 +51,9 @@ fn check(script: &Script, source: &Source, moment: Moment, asked: Zxid, case: &s
 
 #[test]
 fn restore_after_damage_to_any_file_is_exact_or_names_the_last_good_moment() {
-    for seed in 0..2 {
+    for seed in zebu_seeds::seeds(2) {
         let (dir, mut random) = (tempfile::tempdir().unwrap(), fastrand::Rng::with_seed(seed));
-        let script = varied(dir.path(), seed == 0);
+        let script = varied(dir.path(), seed % 2 == 0);
         let (target, newest) = (Target::Folder(dir.path().into()), script.tree.last_zxid());
         for path in files_below(dir.path())
             .into_iter()

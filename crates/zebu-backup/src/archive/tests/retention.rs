@@ -9,6 +9,7 @@ const HOUR: i64 = 3_600_000;
 const WEEK: Duration = Duration::from_hours(7 * 24);
 
 #[test]
+#[ignore = "long form: writes 200 snapshots"]
 fn week_of_hourly_snapshots_keeps_few_of_them_and_every_moment() {
     let mut script = Script::in_bucket(Arc::<bucket::Bucket>::default(), i64::MIN);
     for _ in 0..200 {

@@ -25,7 +25,11 @@ pub(super) fn inspected(path: &Path, data: bool, json: bool) -> Result<String, I
 /// file's path.
 pub(super) fn log_with(txns: impl IntoIterator<Item = Txn>) -> (TempDir, PathBuf) {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(Arc::new(RealDisk), StoreOptions::new(dir.path())).unwrap();
+    let options = StoreOptions {
+        prealloc_bytes: 64 << 10,
+        ..StoreOptions::new(dir.path())
+    };
+    let store = Store::open(Arc::new(RealDisk), options).unwrap();
     let mut writer = store.log_writer(Zxid::ZERO);
     for (number, txn) in (1..).zip(txns) {
         let header = TxnHeader {

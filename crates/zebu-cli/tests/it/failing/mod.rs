@@ -8,7 +8,7 @@
 //!
 //! | Variable | Meaning |
 //! |---|---|
-//! | `ZEBU_TEST_SEEDS` | a range such as `0..10000` |
+//! | `ZEBU_TEST_SEEDS` | one seed, or a range such as `0..10000` |
 //! | `ZEBU_TEST_PROGRAM` | the `zebu` to test, instead of this build |
 //! | `ZEBU_TEST_JAVA` | the Java release to use as the server, such as `3.8.0` |
 
@@ -18,6 +18,7 @@ pub(crate) mod relay;
 mod world;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::{env, thread};
@@ -28,6 +29,8 @@ use zebu_testkit::server::{Product, Server, ServerConfig};
 use zebu_testkit::superuser;
 use zebu_testkit::workspace::Workspace;
 
+/// Seeds of the long form. They reach every piece of advice.
+const FULL_COUNT: u64 = 500;
 /// Seeds that run at the same time. They mostly wait.
 const WORKERS: usize = 4;
 /// Seeds after which the server is replaced, so that its log stays small.
@@ -55,8 +58,7 @@ fn start(product: Product, dir: &Path) -> Server {
 
 #[test]
 fn command_that_fails_harms_nothing_and_its_advice_is_safe() {
-    let seeds = env::var("ZEBU_TEST_SEEDS").unwrap_or_else(|_| "0..500".to_owned());
-    let [first, end] = <[&str; 2]>::from(seeds.split_once("..").unwrap()).map(|seed| seed.parse::<u64>().unwrap());
+    let Range { start: first, end } = zebu_seeds::range(FULL_COUNT);
     let product = env::var("ZEBU_TEST_JAVA").map_or(Product::Zebu, |number| {
         let known = [
             JavaVersion::Debian38,
@@ -95,7 +97,7 @@ fn command_that_fails_harms_nothing_and_its_advice_is_safe() {
         .iter()
         .map(|(advice, _)| advice)
         .chain([&case::LOAN_ADVICE]);
-    for advice in all.filter(|_| first == 0 && end >= 500) {
+    for advice in all.filter(|_| first == 0 && end >= FULL_COUNT) {
         assert!(followed.contains_key(advice), "never advised: {advice}");
     }
 }

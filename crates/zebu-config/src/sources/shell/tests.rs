@@ -103,6 +103,8 @@ fn values_have_a_maximum_length() {
 }
 
 proptest! {
+    #![proptest_config(zebu_seeds::cases(1000))]
+
     #[test]
     fn arbitrary_text_never_causes_a_panic(text in any::<String>()) {
         let _ = source(&text);

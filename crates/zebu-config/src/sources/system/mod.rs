@@ -526,6 +526,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn arbitrary_variables_never_cause_a_panic(text in any::<String>()) {
             let _ = SystemProperties::from_environment(|_| Some(text.clone())).collect(None);

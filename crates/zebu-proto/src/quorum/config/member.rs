@@ -282,6 +282,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn arbitrary_server_lines_never_cause_a_panic(text in "[a-z0-9:;|\\[\\] .]{0,40}|.{0,20}") {
             if let Ok(member) = Member::parse(&text) {

@@ -206,6 +206,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(zebu_seeds::cases(1000))]
+
         #[test]
         fn printed_configurations_survive_a_round_trip(
             members in prop::collection::btree_map(

@@ -24,6 +24,7 @@ fn work(is_done: impl Fn() -> bool + Send + 'static) -> NodeEvent {
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn leader_and_follower_stay_while_they_work_for_longer_than_the_sync_limit() {
     let voters = Voters::start_with(2, with_sync_limit);
     let mut client = Session::new(voters.servers[voters.leader()].client_address(), 60_000);
@@ -40,6 +41,7 @@ fn leader_and_follower_stay_while_they_work_for_longer_than_the_sync_limit() {
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn follower_stays_while_the_thread_of_its_tls_link_runs_a_long_step() {
     let authority = Authority::new();
     let files = authority.issue("127.0.0.1");

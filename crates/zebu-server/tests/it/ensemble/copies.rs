@@ -38,7 +38,7 @@ fn copy(from: &Path, to: &Path, is_chosen: impl Fn(&str) -> bool) {
 }
 
 fn standalone(dir: &Path, act: impl FnOnce(&mut Session)) {
-    let server = Server::start(Config::for_test(dir)).unwrap();
+    let server = Server::start(crate::config_in(dir)).unwrap();
     act(&mut Session::shake_hands(server.client_address(), &Handshake::new(30_000)).unwrap());
     server.stop();
 }
@@ -430,6 +430,7 @@ fn a_member_from_before_a_restore_is_not_elected_by_the_others() {
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn voters_that_were_restored_without_markers_keep_their_writes_from_one_that_was_left_out() {
     for (has_log, is_killed) in [(true, false), (true, true), (false, true)] {
         let (mut members, backup) = (with_data(0), tempfile::tempdir().unwrap());
@@ -474,6 +475,7 @@ fn voters_that_were_restored_without_markers_keep_their_writes_from_one_that_was
 }
 
 #[test]
+#[ignore = "long form: waits for timeouts"]
 fn standalone_servers_with_different_writes_name_the_way_out() {
     for is_purged in [false, true] {
         let mut members = Members::with_observers(3, 0, |_| {});

@@ -129,21 +129,6 @@ fn invalid_data_on_the_quorum_port_does_not_disturb_the_ensemble() {
     drop((silent, slow, unfinished));
 }
 
-/// Silent connections must not prevent real learners from connecting.
-#[test]
-fn the_oldest_silent_connection_to_the_quorum_port_is_closed_at_the_limit() {
-    let mut members = Members::start(3, |_| {});
-    let port = members.quorum_port(members.leader());
-    let follower = members.follower();
-    members.stop(follower);
-    let mut oldest = connect(port);
-    let silent: Vec<TcpStream> = (0..256).map(|_| connect(port)).collect();
-    assert!(is_closed(&mut oldest));
-    members.run(follower);
-    members.client(follower, 30_000);
-    drop(silent);
-}
-
 #[test]
 fn invalid_data_on_the_election_port_does_not_disturb_the_ensemble() {
     let mut members = Members::start(3, |_| {});

@@ -149,7 +149,7 @@ impl Members {
         let member = &mut self.members[number - 1];
         assert!(member.server.is_none(), "{number} is already running");
         let sid = Sid(i64::try_from(number).unwrap());
-        let mut config = Config::for_test(member.dir.path());
+        let mut config = crate::config_in(member.dir.path());
         if self.first.is_some() {
             let file = member.dir.path().join("zoo.cfg");
             (config, _) = Config::load(Some(&file), &SystemProperties::default()).unwrap();

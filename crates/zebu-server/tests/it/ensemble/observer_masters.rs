@@ -125,6 +125,7 @@ fn many_clients_receive_their_own_replies() {
 }
 
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn sessions_of_an_observer_are_kept_alive_and_move() {
     const SHORT_MS: i32 = 6000;
     let members = start(|_| {});

@@ -29,14 +29,17 @@ const REGISTRIES: [&str; 9] = [
 ];
 
 /// Markers of unfinished work. Ideas belong in the issue tracker, and incomplete work is not merged.
-const UNFINISHED: [&str; 6] = [
+const UNFINISHED: [&str; 5] = [
     concat!("TO", "DO"),
     concat!("FIX", "ME"),
     concat!("XX", "X:"),
     concat!("to", "do!("),
     concat!("unimple", "mented!("),
-    concat!("#[ig", "nore"),
 ];
+
+/// The attribute that leaves a test out, and the beginning of its only permitted form.
+const IGNORED: &str = concat!("#[ig", "nore");
+const LONG_FORM: &str = concat!("#[ig", "nore = \"long form: ");
 
 /// Returns the contents of a text file, or `None` for a binary file.
 fn text_of(file: &std::path::Path) -> Option<String> {
@@ -47,8 +50,18 @@ fn text_of(file: &std::path::Path) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// Returns every line of the project's text files that contains one of `needles`, except in cargo's lock files.
+/// Returns every line of the project's text files that contains one of `needles`.
 fn lines_with(needles: &[&str]) -> Vec<String> {
+    findings(|line| {
+        Some(format!(
+            "holds {}",
+            needles.iter().find(|needle| line.contains(**needle))?
+        ))
+    })
+}
+
+/// Returns what `objection` says about the lines of the project's text files, except for cargo's lock files.
+fn findings(objection: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let mut findings = Vec::new();
     for file in tree::files() {
         // Skip `Cargo.lock`. Cargo writes its registry's URL there, which would fail the check for registry hosts.
@@ -57,9 +70,7 @@ fn lines_with(needles: &[&str]) -> Vec<String> {
         }
         let Some(text) = text_of(&file) else { continue };
         for (number, line) in text.lines().enumerate() {
-            for needle in needles.iter().filter(|needle| line.contains(**needle)) {
-                findings.push(format!("{}:{}: holds {needle}", file.display(), number + 1));
-            }
+            findings.extend(objection(line).map(|what| format!("{}:{}: {what}", file.display(), number + 1)));
         }
     }
     findings
@@ -76,8 +87,17 @@ fn no_file_names_a_registry_host() {
 }
 
 #[test]
-fn nothing_is_left_unfinished_or_ignored() {
+fn nothing_is_left_unfinished() {
     expect_none(&lines_with(&UNFINISHED));
+}
+
+/// CI runs the long form with `--include-ignored`, so the attribute cannot switch a test off.
+#[test]
+fn only_tests_of_the_long_form_are_ignored() {
+    let is_unexplained = |line: &str| line.matches(IGNORED).count() > line.matches(LONG_FORM).count();
+    expect_none(&findings(|line| {
+        is_unexplained(line).then(|| format!("write {LONG_FORM}REASON\"]"))
+    }));
 }
 
 #[test]

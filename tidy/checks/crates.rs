@@ -10,6 +10,7 @@ use crate::tree::{self, Package};
 /// Every workspace crate and the crates that it may depend on, as in `ARCHITECTURE.md`. A new crate or dependency is a
 /// design decision: change this table and that file together. A crate uses only those before it.
 const EDGES: &[(&str, &[&str])] = &[
+    ("zebu-seeds", &[]),
     ("zebu-proto", &[]),
     ("zebu-tree", &["zebu-proto"]),
     ("zebu-zab", &["zebu-proto"]),
@@ -102,11 +103,12 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     ("zebu-fuzz", &["zebu-fuzz-targets"]),
+    ("zebu-tidy", &[]),
     ("xtask", &["zebu-testkit"]),
 ];
 
 /// Returns the dependencies that `EDGES` does not allow, including test-only ones. If a test in crate A needs crate B
-/// and that dependency is forbidden, move the test to B. Any test may use the testkit.
+/// and that dependency is forbidden, move the test to B. Any test may use the testkit and `zebu-seeds`.
 fn forbidden_edges(packages: &[Package]) -> Vec<String> {
     let mut findings = Vec::new();
     for package in packages {
@@ -115,7 +117,7 @@ fn forbidden_edges(packages: &[Package]) -> Vec<String> {
             continue;
         };
         for dependency in package.dependencies.iter().filter(|dependency| dependency.ours) {
-            if dependency.for_tests && dependency.name == "zebu-testkit" {
+            if dependency.for_tests && ["zebu-testkit", "zebu-seeds"].contains(&&*dependency.name) {
                 continue;
             }
             // A crate may depend on itself to enable a feature for its tests.

@@ -9,7 +9,7 @@ use std::process::Command;
 use proc_macro2::{TokenStream, TokenTree};
 use quote::ToTokens as _;
 use serde_json::Value;
-use syn::visit_mut::{self, VisitMut};
+use syn::visit_mut::VisitMut as _;
 
 use zebu_testkit::workspace::Workspace;
 
@@ -62,7 +62,9 @@ fn pure_crates_do_not_name_std_outside_of_tests() {
     let mut findings = Vec::new();
     for package in pure_packages() {
         let reached = modules::reached_from(&library(&package), modules::Tests::Out);
-        for file in reached {
+        // Most files need not be parsed.
+        let may_name_std = |file: &PathBuf| std::fs::read_to_string(file).unwrap().contains("std");
+        for file in reached.into_iter().filter(may_name_std) {
             for line in lines_with_std(tree::parse(&file)) {
                 findings.push(format!("{}:{line}: names std", tree::shown(&file)));
             }
@@ -99,6 +101,7 @@ fn dependencies_of_pure_crates_are_declared_without_std() {
 
 /// Builds the I/O-free crates without default features, and checks that every compiled library is `no_std`.
 #[test]
+#[ignore = "long form: compiles the pure crates again"]
 fn pure_crates_build_without_default_features_and_without_std_below_them() {
     let mut findings = Vec::new();
     for artifact in compiled() {
@@ -178,7 +181,7 @@ fn says_no_std(root: &Path) -> bool {
 
 /// Returns the line numbers where non-test code uses the name `std`.
 fn lines_with_std(mut file: syn::File) -> Vec<usize> {
-    WithoutTests.visit_file_mut(&mut file);
+    modules::WithoutTests.visit_file_mut(&mut file);
     let mut lines = Vec::new();
     find_std(file.to_token_stream(), &mut lines);
     lines.dedup();
@@ -192,32 +195,6 @@ fn find_std(tokens: TokenStream, lines: &mut Vec<usize>) {
             TokenTree::Ident(name) if name == "std" => lines.push(name.span().start().line),
             TokenTree::Ident(_) | TokenTree::Punct(_) | TokenTree::Literal(_) => {}
         }
-    }
-}
-
-/// Removes test-only items before the search for uses of `std`. Attributes such as `#[cfg(feature = "std")]` need not
-/// be removed, because [`find_std`] ignores string literals.
-struct WithoutTests;
-
-impl VisitMut for WithoutTests {
-    fn visit_file_mut(&mut self, file: &mut syn::File) {
-        file.items.retain(|item| !modules::is_for_tests(item));
-        visit_mut::visit_file_mut(self, file);
-    }
-
-    fn visit_item_mod_mut(&mut self, module: &mut syn::ItemMod) {
-        if let Some((_, items)) = &mut module.content {
-            items.retain(|item| !modules::is_for_tests(item));
-        }
-        visit_mut::visit_item_mod_mut(self, module);
-    }
-
-    fn visit_item_impl_mut(&mut self, block: &mut syn::ItemImpl) {
-        block.items.retain(|item| match item {
-            syn::ImplItem::Fn(function) => !modules::has_cfg_test(&function.attrs),
-            _ => true,
-        });
-        visit_mut::visit_item_impl_mut(self, block);
     }
 }
 

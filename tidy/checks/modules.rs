@@ -1,8 +1,10 @@
 //! Every source file must be used: a library, program, test, benchmark or example must include it with `mod`.
 
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::{Path, PathBuf};
 
+use syn::visit_mut::{self, VisitMut};
 use syn::{Expr, ExprLit, Item, ItemMod, Lit, Meta};
 
 use crate::expect_none;
@@ -58,10 +60,19 @@ fn reach(root: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
 /// Marks `file` as used, then recurses into its submodules, whose files are looked up in `folder`.
 fn follow(file: &Path, folder: &Path, tests: Tests, reached: &mut BTreeSet<PathBuf>) {
     // Skip missing files. The compiler reports them, unless a `cfg` attribute excludes the module.
-    if file.exists() && reached.insert(file.to_path_buf()) {
+    if file.exists() && reached.insert(file.to_path_buf()) && may_declare_modules(file) {
         let beside = file.parent().unwrap().to_path_buf();
         follow_items(&tree::parse(file).items, &beside, folder, tests, reached);
     }
+}
+
+/// Spares the parsing of most files. rustfmt puts each `mod name;` on a line of its own.
+fn may_declare_modules(file: &Path) -> bool {
+    let text = fs::read_to_string(file).unwrap();
+    let mut lines = text
+        .match_indices("mod ")
+        .filter_map(|(at, _)| text[at..].lines().next());
+    lines.any(|rest| rest.contains(';'))
 }
 
 /// Finds the `mod` declarations in `items`, and marks their files as used. The files are looked up in `folder`, except
@@ -126,7 +137,7 @@ pub(crate) fn is_for_tests(item: &Item) -> bool {
 }
 
 /// Returns whether the attributes include `#[cfg(test)]`, alone or inside `all(..)`.
-pub(crate) fn has_cfg_test(attributes: &[syn::Attribute]) -> bool {
+fn has_cfg_test(attributes: &[syn::Attribute]) -> bool {
     attributes
         .iter()
         .filter(|attribute| attribute.path().is_ident("cfg"))
@@ -137,6 +148,31 @@ pub(crate) fn has_cfg_test(attributes: &[syn::Attribute]) -> bool {
             let condition = list.tokens.to_string();
             condition == "test" || condition.starts_with("all (test ,")
         })
+}
+
+/// Removes the items that exist only in test builds.
+pub(crate) struct WithoutTests;
+
+impl VisitMut for WithoutTests {
+    fn visit_file_mut(&mut self, file: &mut syn::File) {
+        file.items.retain(|item| !is_for_tests(item));
+        visit_mut::visit_file_mut(self, file);
+    }
+
+    fn visit_item_mod_mut(&mut self, module: &mut ItemMod) {
+        if let Some((_, items)) = &mut module.content {
+            items.retain(|item| !is_for_tests(item));
+        }
+        visit_mut::visit_item_mod_mut(self, module);
+    }
+
+    fn visit_item_impl_mut(&mut self, block: &mut syn::ItemImpl) {
+        block.items.retain(|item| match item {
+            syn::ImplItem::Fn(function) => !has_cfg_test(&function.attrs),
+            _ => true,
+        });
+        visit_mut::visit_item_impl_mut(self, block);
+    }
 }
 
 #[test]

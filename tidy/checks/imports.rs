@@ -33,6 +33,7 @@ const SUITES: (&str, usize) = ("suites", 3);
 type Import = (Vec<String>, Vec<String>);
 
 #[test]
+#[ignore = "long form: parses four large crates"]
 fn folders_import_only_those_below_them() {
     for (package, layers) in LAYERS {
         expect_none(&against_the_order(layers, &imports_in(package, Tests::Out)));

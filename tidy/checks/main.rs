@@ -4,6 +4,7 @@
 //! - [`purity`]: the crates meant to be free of I/O do not access files, sockets or clocks;
 //! - [`modules`]: every source file belongs to a program or library;
 //! - [`imports`]: folders import each other in one order, no command imports a command, and no suite a suite;
+//! - [`conditions`]: no function has more than ten `&&` and `||`;
 //! - [`log_targets`]: the server's log targets do not depend on where a file lies;
 //! - [`manual`]: the table of contents is complete, links and names of pages lead somewhere, each alert has a remedy,
 //!   and quoted messages exist;
@@ -13,6 +14,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a check that cannot read the workspace has failed")]
 
+mod conditions;
 mod crates;
 mod imports;
 mod log_targets;
