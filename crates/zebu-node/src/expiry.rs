@@ -113,6 +113,7 @@ mod tests {
         let reported = SESSION.reported(11_000, Millis(2000));
         assert_eq!(reported.reported(5000, Millis(8000)), reported);
         assert_eq!(reported.reported(0, Millis(17_000)), reported);
+        assert_eq!(reported.kept_until(Millis(12_000)), reported);
         assert_eq!(
             Expiry {
                 timeout_ms: 4000,

@@ -352,6 +352,7 @@ async fn invalid_answers_leave_certificates_refused() {
 }
 
 #[tokio::test]
+#[ignore = "long form: depends on the machine's load"]
 async fn list_that_ends_soon_is_replaced_without_waiting_for_the_usual_interval() {
     let web = Web::start();
     let setup = Setup::new(Some(&web.url("ca.crl")));

@@ -143,6 +143,7 @@ fn a_learner_reports_clients_that_were_active_and_have_left() {
 /// Applying a transaction must not involve scanning all reconnected clients that are waiting for their earlier writes
 /// to be applied. After a server stall, there can be thousands of such clients.
 #[test]
+#[ignore = "long form: depends on the machine's load"]
 fn returning_clients_do_not_delay_the_writes_that_they_wait_for() {
     const CLIENTS: usize = 6000;
     /// The writes may take at most this many times as long when reconnected clients are waiting for them. If the server

@@ -331,16 +331,30 @@ fn silent_connections_count_against_the_limit_of_their_address() {
 
 #[test]
 fn many_handshakes_at_once_all_succeed() {
+    connect_beside_writes(2);
+}
+
+#[test]
+#[ignore = "long form: needs more than 1,024 descriptors beside other tests"]
+fn two_hundred_clients_stay_connected_by_tls() {
+    rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    connect_beside_writes(25);
+}
+
+/// Lets eight threads open sessions over TLS, and keeps all of them open.
+fn connect_beside_writes(sessions_each: usize) {
     let server = secured(|_| {});
     let tunnel = server.tunnel("alice");
     let mut plain = Session::new(server.running.address, 30_000);
     thread::scope(|threads| {
-        for _ in 0..8 {
-            // Each client is dropped at once, because its tunnel takes several descriptors.
-            threads.spawn(|| (0..25).for_each(|_| assert_ne!(tunnel.client().id(), 0)));
-        }
+        let connecting: Vec<_> = (0..8)
+            .map(|_| threads.spawn(|| (0..sessions_each).map(|_| tunnel.client()).collect::<Vec<_>>()))
+            .collect();
         for _ in 0..100 {
             assert_eq!(plain.ask(&Op::set("/", b"", -1)).err, 0);
+        }
+        for client in connecting.into_iter().flat_map(|thread| thread.join().unwrap()) {
+            assert_ne!(client.id(), 0);
         }
     });
 }

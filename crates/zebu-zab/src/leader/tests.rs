@@ -376,6 +376,12 @@ fn a_leader_resigns_when_a_voter_has_a_longer_history() {
     bench.accepted();
     assert!(resigns(&bench.hear(TWO, &promise(zxid(1, 5), Some(Epoch(1))))));
 
+    // The leader of epoch 2 has cut this voter's history, so the later epoch counts, not the higher zxid.
+    let mut bench = Bench::new();
+    bench.connect(TWO, &follower(2, 2));
+    bench.accepted();
+    assert!(resigns(&bench.hear(TWO, &promise(zxid(1, 3), Some(Epoch(2))))));
+
     let mut bench = Bench::leading();
     bench.leader.note_history(Sid(3), 2);
     assert!(
