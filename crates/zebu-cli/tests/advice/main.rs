@@ -9,6 +9,7 @@
 mod terminal;
 
 use std::fs;
+use std::os::unix::process::CommandExt as _;
 
 use zebu_testkit::ports;
 use zebu_testkit::workspace::Workspace;
@@ -30,6 +31,8 @@ fn follow(script: &str, wrapper: &str) {
             r#"{wrapper} bash -c '. "$SCRIPTS/common.sh"; . "$SCRIPTS/{script}"; test_{test}'"#
         ));
         bash.env("SCRIPTS", &folder).env("PROJECT", workspace.root());
+        // Some scripts pause a server. In an orphaned group that they share, another script's `zebu lock` would wake it.
+        bash.process_group(0);
         let output = bash
             .env("PORT", ports::free_ports(9).unwrap().to_string())
             .output()

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -124,7 +125,8 @@ impl Site {
     fn follow(&self, options: &str) -> Process {
         Process::spawn(
             "backup",
-            &mut self.zebu(&format!("{SAVE} --follow {options}")),
+            // A test pauses the backup: see `serve_to_be_paused`.
+            self.zebu(&format!("{SAVE} --follow {options}")).process_group(0),
             &self.path("backup.log"),
         )
         .unwrap()

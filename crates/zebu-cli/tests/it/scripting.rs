@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 
-use crate::serving::{PATIENCE, Serving, end_of, serve, signal, terminate};
+use crate::serving::{PATIENCE, Serving, end_of, serve, serve_to_be_paused, signal, terminate};
 
 /// Prints the guard's process id, ignores SIGTERM, and has a child whose parent has ended.
 const STUBBORN: &str = "trap '' TERM; (sleep 100 &); echo $PPID; sleep 100";
@@ -91,7 +91,7 @@ fn lock_excludes_others_and_passes_on_signals_and_exit_codes() {
 #[cfg(target_os = "linux")]
 #[ignore = "long form: waits for timeouts"]
 fn all_processes_of_the_command_end_when_the_lock_is_in_doubt() {
-    let server = Serving::start(serve());
+    let server = Serving::start(serve_to_be_paused());
     let [mut killed, mut unguarded, mut deleted, mut cut_off] =
         ["a", "b", "c", "d"].map(|name| Script::start(&server, &format!("lock --timeout 10000 /{name}"), STUBBORN));
     let guards = [&killed, &unguarded, &deleted, &cut_off].map(Script::line);

@@ -1,6 +1,7 @@
 //! Runs a standalone server as a process.
 
 use std::fs;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus};
 use std::thread;
@@ -15,6 +16,16 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 pub(crate) fn serve() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_zebu"));
     command.arg("serve");
+    command
+}
+
+/// Like [`serve`], for a server that the test pauses with SIGSTOP.
+///
+/// A paused process needs a process group of its own. The group of the tests can be orphaned, as under `setsid`. When the
+/// command of another test's `zebu lock` ends there, the kernel wakes paused processes with SIGHUP and SIGCONT.
+pub(crate) fn serve_to_be_paused() -> Command {
+    let mut command = serve();
+    command.process_group(0);
     command
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use zebu_testkit::client::{Mode, Op, Session, code};
 
-use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, signal, terminate};
+use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, serve_to_be_paused, signal, terminate};
 
 #[test]
 fn signal_ends_a_server_that_is_still_starting() {
@@ -47,7 +47,7 @@ fn server_logs_its_state_on_sigquit_and_continues() {
 fn pause_of_a_busy_server_is_logged() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
-    let mut command = serve();
+    let mut command = serve_to_be_paused();
     command
         .args(["-D", "forceSync=no"])
         .stderr(fs::File::create(&log).unwrap());
