@@ -489,6 +489,7 @@ fn admin_port_without_its_key_store_is_only_a_warning() {
 
 #[test]
 fn many_requests_at_once_are_answered_or_refused_while_clients_are_served() {
+    crate::descriptors::reserve(700);
     const REQUESTS: usize = 300;
     let (running, address) = start_with_port(|_| {});
     let mut client = client_with_nodes(&running);

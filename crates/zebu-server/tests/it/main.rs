@@ -4,6 +4,7 @@
 
 mod admin;
 mod audit;
+mod descriptors;
 mod dialects;
 mod doors;
 mod ending;

@@ -58,6 +58,7 @@ impl Members {
         observers: usize,
         configure: impl Fn(&mut Config) + 'static,
     ) -> Self {
+        crate::descriptors::reserve((voters + observers) * crate::descriptors::of_a_member());
         let mut membership = QuorumConfig::default();
         let mut members = Vec::new();
         for number in 1..=voters + observers {
