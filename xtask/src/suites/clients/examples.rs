@@ -14,8 +14,9 @@ use crate::harness::install;
 /// When a program cannot be built or started.
 pub fn run(context: &Context) -> Result<Tally> {
     let workspace = context.workspace();
-    // With `--workspace`, libraries have the same features as in the step `unit`, so nothing is compiled twice.
-    context.run(Command::new(cargo::program()).args(["build", "--workspace", "--locked", "--bin", "leader"]))?;
+    // With `--workspace` and any test, libraries have the same features as in the step `unit`, so nothing is compiled twice.
+    let build = "build --workspace --locked --bin leader --test api";
+    context.run(Command::new(cargo::program()).args(build.split(' ')))?;
     let linters = install::pypi(context, install::LINTERS)?;
     let examples = workspace.root().join("examples");
     let mut tally = Tally::default();
