@@ -23,16 +23,3 @@ pub(crate) struct LeaderLink {
     /// This learner's last answer about its tree. A leader that has never asked would not understand a report.
     pub(crate) tree_answer: Option<TreeReport>,
 }
-
-impl LeaderLink {
-    /// Returns the terms as far as they can be trusted. Earlier builds could lose the record of a move.
-    pub(crate) fn promise(&self) -> Terms {
-        self.terms
-            .filter(|_| self.is_current)
-            .unwrap_or(Terms { moves_since: None })
-    }
-
-    pub(crate) fn records_moves(&self) -> bool {
-        self.promise().moves_since.is_some()
-    }
-}

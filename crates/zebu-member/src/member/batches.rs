@@ -41,7 +41,7 @@ impl<O: Outside> Member<O> {
         if let Duty::Leading(leading) = &self.duty
             && self.node.committed_until() > committed
         {
-            let time_ns = learner.map_or(Some(0), |id| self.learners.get(&id)?.round_trip.as_ref()?.time_ns());
+            let time_ns = learner.map_or(Some(0), |id| self.duty.learner(id)?.round_trip.as_ref()?.time_ns());
             self.node
                 .set_quorum_round_trip(time_ns.filter(|_| leading.has_zebu_quorum));
         }
@@ -65,7 +65,7 @@ impl<O: Outside> Member<O> {
             .peer
             .as_leader()
             .is_some_and(|leader| leader.unanswered_pings(id) == 1)
-            && let Some(learner) = self.learners.get_mut(&id)
+            && let Some(learner) = self.duty.learner_mut(id)
         {
             learner.round_trip.get_or_insert_default().sent(out.host().mono_ns());
         }
@@ -76,16 +76,13 @@ impl<O: Outside> Member<O> {
         let (Duty::Leading(leading), Some(leader)) = (&mut self.duty, self.peer.as_leader()) else {
             return;
         };
-        if let Some(trip) = self
-            .learners
-            .get_mut(&id)
-            .and_then(|learner| learner.round_trip.as_mut())
-        {
+        let learners = &mut leading.links.learners;
+        if let Some(trip) = learners.get_mut(&id).and_then(|learner| learner.round_trip.as_mut()) {
             trip.answered(out.host().mono_ns());
         }
         // An observer's answer cannot change the quorum, and there may be many observers.
         if leader.sid_of(id).is_some_and(|sid| leader.members().is_voter(sid)) {
-            let pinged = || self.learners.values().filter(|learner| learner.round_trip.is_some());
+            let pinged = || learners.values().filter(|learner| learner.round_trip.is_some());
             let is_zebu =
                 |sid| pinged().any(|learner| learner.info.sid == sid && learner.info.has(Capability::ExchangesBeats));
             leading.has_zebu_quorum = leader

@@ -9,9 +9,10 @@ use zebu_zab::{Leader, LearnerId, Outgoing};
 
 use super::Member;
 use crate::fault::Fault;
+use crate::links::Links;
 use crate::links::learners::Learner;
 use crate::outside::{Event, MemberRole, Outside};
-use crate::rules::failure_detector::FailureDetector;
+use crate::rules::failure_detector::{FailureDetector, Pulse};
 use crate::rules::leases::{Confirmations, Confirmer};
 use crate::rules::pre_vote::PreVote;
 use crate::rules::times::ContactTimes;
@@ -83,15 +84,19 @@ impl<O: Outside> Member<O> {
         else {
             return Ok(());
         };
-        if !self.faults.has(Fault::JudgesAfterPause) {
-            let learners = self.learners.values_mut().map(|learner| &mut learner.pulse);
+        if let Some(Links { leader, learners }) = self.duty.links_mut()
+            && !self.faults.has(Fault::JudgesAfterPause)
+        {
+            let learners = learners.values_mut().map(|learner| &mut learner.pulse);
             contact
                 .detector
-                .excuse_own_pause(learners.chain([&mut self.leader.pulse]), now);
+                .excuse_own_pause(learners.chain([&mut leader.pulse]), now);
         }
         let silent_since = match self.role {
             MemberRole::Leader => contact.unconfirmed_since(now),
-            MemberRole::Follower => self.leader.pulse.quiet_since(contact.times.pause_ms(), now),
+            MemberRole::Follower => {
+                (self.duty.leader()).and_then(|leader| leader.pulse.quiet_since(contact.times.pause_ms(), now))
+            }
             MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => None,
         };
         if silent_since.is_some_and(|since| contact.detector.begin_probe(since, now)) {
@@ -115,9 +120,10 @@ impl<O: Outside> Member<O> {
             return;
         };
         let is_idle = self.peer.established().is_none() && !self.node.has_connections();
+        let pulse = self.duty.leader().map_or_else(Pulse::default, |leader| leader.pulse);
         match confirmations.first_lapse().filter(|_| !is_idle) {
             None => detector.check_at(None),
-            lapse => detector.plan_check(&self.leader.pulse, lapse, now),
+            lapse => detector.plan_check(&pulse, lapse, now),
         }
     }
 
@@ -135,7 +141,9 @@ impl<O: Outside> Member<O> {
                 let sent_at = self.peer.as_leader().and_then(Leader::history_sent_at);
                 Confirmation::OfLeader(held.map_or(Millis(0), |held| held.max(sent_at.unwrap_or(held))))
             }
-            MemberRole::Follower | MemberRole::Observer if self.leader.is_current || self.leader.pulse.has_beats() => {
+            MemberRole::Follower | MemberRole::Observer
+                if self.duty.has_current_leader() || self.duty.hears_beats() =>
+            {
                 Confirmation::OfLearner(held.unwrap_or(Millis(0)))
             }
             MemberRole::Follower | MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => {
@@ -151,12 +159,12 @@ impl<O: Outside> Member<O> {
     pub(super) fn outlast_old_leases(&mut self, now: Millis) {
         let Some(contact) = &self.contact else { return };
         // This server may have lost the predecessor for another reason, while its voters were the ones to give up early.
-        let mut learners = self.learners.values();
-        let patience =
-            match !contact.has_left_early(now) && learners.any(|learner| learner.info.has(Capability::LeftEarly)) {
-                true => Some(now.plus(contact.times.sync_ms)),
-                false => contact.patience,
-            };
+        let patience = match !contact.has_left_early(now)
+            && self.duty.any_learner(|learner| learner.info.has(Capability::LeftEarly))
+        {
+            true => Some(now.plus(contact.times.sync_ms)),
+            false => contact.patience,
+        };
         let patience = patience.filter(|_| !self.has(Fault::ExpiresBeforeSyncLimit));
         let until = patience.map_or(now, |end| end.plus(RECONNECT_MS));
         self.node.outlast_old_leases(until, now);
@@ -218,13 +226,13 @@ impl<O: Outside> Member<O> {
     /// Sets the limit for silence. A learner's objection to an early failover travels to the leader, and from there to all.
     pub(super) fn adapt_limit(&mut self, now: Millis) {
         let Some(contact) = &mut self.contact else { return };
-        if self.learners.values().any(Learner::lacks_leases) {
+        if self.duty.any_learner(Learner::lacks_leases) {
             contact.detector.learner_lacks_leases(now);
         }
         // An earlier leader does not say whether it has Java learners. Without records of moves, a failover would close
         // connections that Java keeps.
-        let objects = !self.leader.is_current || !self.leader.records_moves() && self.config.hold_clients_ms > 0;
-        let has_objection = objects || self.learners.values().any(|learner| learner.pulse.objects());
+        let objects = !self.duty.has_current_leader() || !self.duty.records_moves() && self.config.hold_clients_ms > 0;
+        let has_objection = objects || self.duty.any_learner(|learner| learner.pulse.objects());
         // Learners get the leader's limit, and with it the length of the links.
         let round_trip_ms = if self.role == MemberRole::Leader {
             contact.confirmations.lag_ms()
@@ -240,26 +248,24 @@ impl<O: Outside> Member<O> {
             return Ok(());
         };
         let silent = self
-            .learners
-            .iter()
+            .duty
+            .learners()
             .filter(|(_, learner)| detector.is_silent(&learner.pulse, now));
         self.peer
             .learners_are_silent(&silent.map(|(id, _)| *id).collect::<Vec<_>>());
-        let Some((leader, epoch)) = self
-            .leadership()
-            .filter(|_| detector.is_silent(&self.leader.pulse, now))
-        else {
+        let (Some((leader, epoch)), Some(link)) = (self.leadership(), self.duty.leader_mut()) else {
             return Ok(());
         };
+        if !detector.is_silent(&link.pulse, now) {
+            return Ok(());
+        }
         let me = self.config.sid;
-        if self
-            .peer
-            .could_elect(|sid| sid == me || self.leader.pre_vote.is_against(sid))
-            || self.has(Fault::LeavesAlone)
+        if self.peer.could_elect(|sid| sid == me || link.pre_vote.is_against(sid))
+            || self.faults.has(Fault::LeavesAlone)
         {
             return self.ask_peer(out, |peer, _, effects| peer.leader_is_silent(effects));
         }
-        if self.leader.pre_vote.ask(times.beat_ms.div_ceil(2), now) {
+        if link.pre_vote.ask(times.beat_ms.div_ceil(2), now) {
             let notification = Doubt::new(leader, epoch).encode();
             for to in self.peer.members().voters().into_iter().filter(|to| *to != me) {
                 self.notify(out, &Outgoing { to, notification });
@@ -277,7 +283,8 @@ impl<O: Outside> Member<O> {
         if let Some((leader, epoch)) = self.leadership()
             && let Some(contact) = &mut self.contact
             && self.peer.members().is_voter(from)
-            && self.leader.pre_vote.note(from, notification, leader, epoch)
+            && let Some(link) = self.duty.leader_mut()
+            && link.pre_vote.note(from, notification, leader, epoch)
             && contact.detector.deadline() > Some(now)
         {
             contact.detector.check_at(Some(now));
@@ -299,8 +306,9 @@ impl<O: Outside> Member<O> {
             return false;
         };
         let limit_ms = times.pause_ms().max(UNHEARD_MS_MIN);
-        let mut links = self.learners.values().filter(|learner| learner.info.sid == sid);
-        links.any(|learner| learner.pulse.quiet_since(limit_ms, detector.checked_at()).is_some())
+        self.duty.any_learner(|learner| {
+            learner.info.sid == sid && learner.pulse.quiet_since(limit_ms, detector.checked_at()).is_some()
+        })
     }
 
     /// Runs `write`, which keeps this server from sending until the disk is done. Meanwhile only `syncLimit` applies.
@@ -309,12 +317,13 @@ impl<O: Outside> Member<O> {
             return write(out);
         };
         let announce = |out: &mut O, beat: Signal| {
-            if self.leader.pulse.has_beats() {
+            if self.duty.hears_beats() {
                 out.send_to_leader(&beat.into());
             }
             for id in self
-                .learners
-                .keys()
+                .duty
+                .learners()
+                .map(|(id, _)| id)
                 .filter(|id| self.gets_beats(**id) && self.peer.is_synced(**id))
             {
                 out.send_to_learner(*id, &beat.into());
@@ -337,13 +346,15 @@ impl<O: Outside> Member<O> {
 
     /// Notes that bytes of the leader have arrived.
     pub(super) fn leader_heard(&mut self, now: Millis) {
-        self.leader.pulse.heard(now);
-        self.leader.pre_vote = PreVote::default();
+        if let Some(leader) = self.duty.leader_mut() {
+            leader.pulse.heard(now);
+            leader.pre_vote = PreVote::default();
+        }
     }
 
     /// Returns a heartbeat for the leader, once the leader has sent one.
     pub(super) fn beat_for_leader(&self, time: Option<Millis>) -> Option<Signal> {
-        let contact = self.contact.as_ref().filter(|_| self.leader.pulse.has_beats())?;
+        let contact = self.contact.as_ref().filter(|_| self.duty.hears_beats())?;
         Some(contact.detector.beat(time))
     }
 
@@ -358,8 +369,8 @@ impl<O: Outside> Member<O> {
         if self.peer.established().is_none() {
             return Ok(());
         }
-        if self.leader.pulse.beat(beat) {
-            if !self.leader.is_current {
+        if self.duty.leader_mut().is_some_and(|leader| leader.pulse.beat(beat)) {
+            if !self.duty.has_current_leader() {
                 // An earlier zebu leader can be replaced before `syncLimit`, so its learners need leases too.
                 self.begin_leases(out, self.role);
             }
@@ -385,13 +396,13 @@ impl<O: Outside> Member<O> {
 
     /// Notes that bytes of a learner have arrived.
     pub(super) fn learner_heard(&mut self, id: LearnerId, now: Millis) {
-        if let Some(learner) = self.learners.get_mut(&id) {
+        if let Some(learner) = self.duty.learner_mut(id) {
             learner.pulse.heard(now);
         }
     }
 
     pub(super) fn take_learners_beat(&mut self, id: LearnerId, beat: Beat, now: Millis) {
-        let (Some(learner), Some(contact)) = (self.learners.get_mut(&id), &self.contact) else {
+        let (Some(learner), Some(contact)) = (self.duty.learner_mut(id), &self.contact) else {
             return;
         };
         if learner.reports.is_empty() {
@@ -410,8 +421,8 @@ impl<O: Outside> Member<O> {
 
     /// An observer master can confirm nothing under a Java leader.
     fn gets_beats(&self, id: LearnerId) -> bool {
-        (self.leader.is_current || self.leader.pulse.has_beats())
-            && self.learners.get(&id).is_some_and(Learner::is_current)
+        (self.duty.has_current_leader() || self.duty.hears_beats())
+            && self.duty.learner(id).is_some_and(Learner::is_current)
     }
 
     /// Returns the heartbeat that only announces the limit, if the learner gets heartbeats.
@@ -428,7 +439,7 @@ impl<O: Outside> Member<O> {
     /// Returns the heartbeat that takes the place of a ping, if the learner gets heartbeats.
     pub(super) fn beat_for(&self, id: LearnerId) -> Option<Signal> {
         let contact = self.contact.as_ref().filter(|_| self.gets_beats(id))?;
-        let (learner, own) = (self.learners.get(&id)?, contact.confirmations.at());
+        let (learner, own) = (self.duty.learner(id)?, contact.confirmations.at());
         let is_of_pair = |sid| sid == self.config.sid || sid == learner.info.sid;
         let confirmer = match self.role {
             MemberRole::Leader if self.peer.members().all_quorums(is_of_pair) => Some(Confirmer::QuorumOfTwo),

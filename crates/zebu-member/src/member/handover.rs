@@ -76,15 +76,13 @@ impl<O: Outside> Member<O> {
 
     /// Asks the learners that serve clients to pause. Returns whether all of them have.
     fn pause_learners(&mut self, out: &mut O) -> bool {
-        for (id, learner) in &mut self.learners {
+        for (id, learner) in self.duty.learners_mut() {
             if learner.pause == Some(Pause::NotAsked) && self.peer.is_synced(*id) {
                 learner.pause = Some(Pause::Asked);
                 out.send_to_learner(*id, &Signal::Pause.into());
             }
         }
-        self.learners
-            .values()
-            .all(|learner| learner.pause != Some(Pause::Asked))
+        !self.duty.any_learner(|learner| learner.pause == Some(Pause::Asked))
     }
 
     /// Stops forwarding, because the leader is about to hand over.
@@ -112,7 +110,7 @@ impl<O: Outside> Member<O> {
     }
 
     pub(super) fn announce_successor(&self, out: &mut O, successor: Sid) {
-        for (id, learner) in &self.learners {
+        for (id, learner) in self.duty.learners() {
             if matches!(learner.pause, Some(Pause::Asked | Pause::Confirmed)) {
                 out.send_to_learner(*id, &Signal::Successor(successor).into());
             }
@@ -127,8 +125,9 @@ impl<O: Outside> Member<O> {
             may_drain: self.outlook(sid) == Outlook::MayLeave,
         };
         let learners = self
-            .learners
-            .values()
+            .duty
+            .learners()
+            .map(|(_, learner)| learner)
             .filter(|learner| learner.pause.is_some_and(|pause| listens(learner.info.sid, pause)));
         let own = self.ending.is_none().then_some(self.config.sid);
         Succession {
@@ -159,7 +158,7 @@ impl<O: Outside> Member<O> {
             MemberRole::Leader => self.decide_drains(out, wish),
             MemberRole::Follower => {
                 let send = |signal| out.send_to_leader(&Signal::Drain(signal).into());
-                self.leader.drain.follow(wish, send)
+                self.duty.leader_mut()?.drain.follow(wish, send)
             }
             MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => None,
         }
@@ -169,7 +168,7 @@ impl<O: Outside> Member<O> {
         let own = wish.asks.then(|| self.judge_drain(self.config.sid, false));
         let stays = !wish.is_draining && own.is_none_or(|own| own == DrainAnswer::Refused) && self.ending.is_none();
         let mut askers = Vec::new();
-        for (id, learner) in &mut self.learners {
+        for (id, learner) in self.duty.learners_mut() {
             if let Some(drain) = learner
                 .drain
                 .as_mut()
@@ -183,7 +182,7 @@ impl<O: Outside> Member<O> {
         }
         for (id, sid) in askers {
             let answer = self.judge_drain(sid, stays);
-            if let Some(drain) = self.learners.get_mut(&id).and_then(|learner| learner.drain.as_mut()) {
+            if let Some(drain) = self.duty.learner_mut(id).and_then(|learner| learner.drain.as_mut()) {
                 out.send_to_learner(id, &Signal::Drain(drain.answer(answer)).into());
             }
         }

@@ -152,9 +152,11 @@ impl<O: Outside> Member<O> {
     /// Decides whether the held clients may continue in `epoch`, and disconnects them if not.
     pub(super) fn meet_leader(&mut self, out: &mut O, epoch: Epoch) {
         let is_same_leader = self.moves.served() == Some(epoch);
-        let has_all_moves = self.moves.serve(epoch, self.leader.promise()) || self.has(Fault::TrustsAnyLeader);
+        let has_all_moves = self.moves.serve(epoch, self.duty.promise()) || self.has(Fault::TrustsAnyLeader);
         let has_master = self.peer.is_observer() && self.config.observer_master_port.is_some();
-        if !has_all_moves && !self.leader.is_current || is_same_leader && (self.holding.owned_by_link || has_master) {
+        if !has_all_moves && !self.duty.has_current_leader()
+            || is_same_leader && (self.holding.owned_by_link || has_master)
+        {
             self.end_hold(out, self.obstacle_to_hold().unwrap_or(Loss::Moved));
         }
         if !has_all_moves {
@@ -177,8 +179,8 @@ impl<O: Outside> Member<O> {
 
     /// Returns why no connection can be held from or for the present leader, if none can.
     pub(super) fn obstacle_to_hold(&self) -> Option<Loss> {
-        let is_trusted = self.leader.records_moves() || self.has(Fault::TrustsAnyLeader);
-        let why = if self.leader.is_current {
+        let is_trusted = self.duty.records_moves() || self.has(Fault::TrustsAnyLeader);
+        let why = if self.duty.has_current_leader() {
             Loss::NotHeld
         } else {
             Loss::LeaderNotCurrent

@@ -13,6 +13,7 @@ use super::learning::OFFERS;
 use super::sessions::key_of;
 use super::{Duty, Member};
 use crate::fault::Fault;
+use crate::links::Links;
 use crate::links::learners::Learner;
 use crate::outside::{Event, MemberRole, Outside};
 use crate::rules::handover::Pause;
@@ -20,6 +21,7 @@ use crate::rules::handover::Pause;
 /// Leader state.
 #[derive(Debug, Default)]
 pub(super) struct Leading {
+    pub(super) links: Links,
     /// Pending `sync` requests, oldest first. Each is waiting for a quorum to confirm that this server is still the
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
@@ -135,13 +137,14 @@ impl<O: Outside> Member<O> {
     /// # Errors
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn learner_lost(&mut self, out: &mut O, id: LearnerId) -> Result<(), Stopped> {
-        self.learners.remove(&id);
+        self.duty.forget_learner(id);
         self.ask_peer(out, |peer, _, effects| peer.learner_lost(id, effects))
     }
 
     /// Returns the newest link of a server.
     pub(super) fn learner_of(&self, sid: Sid) -> Option<&Learner> {
-        self.learners.values().rfind(|learner| learner.info.sid == sid)
+        let mut learners = self.duty.learners().map(|(_, learner)| learner);
+        learners.rfind(|learner| learner.info.sid == sid)
     }
 
     /// Notes the offers in a learner's first message.
@@ -151,9 +154,12 @@ impl<O: Outside> Member<O> {
                 .into_iter()
                 .fold(PROTOCOL_VERSION, |bits, offer| bits | offer as i32);
         }
-        self.learners
-            .entry(id)
-            .or_insert_with(|| Learner::new(info, is_follower));
+        if let Some(links) = self.duty.links_mut() {
+            links
+                .learners
+                .entry(id)
+                .or_insert_with(|| Learner::new(info, is_follower));
+        }
         if info.has(Capability::HoldsClients) {
             self.peer.prefer_truncation(id);
         }
@@ -169,7 +175,7 @@ impl<O: Outside> Member<O> {
 
     /// Handles a learner's signal. Returns `false` if its ping must also be handled as one of ZooKeeper's.
     fn take_learners_signal(&mut self, id: LearnerId, signal: Signal, now: Millis) -> bool {
-        let Some(learner) = self.learners.get_mut(&id) else {
+        let Some(learner) = self.duty.learner_mut(id) else {
             return false;
         };
         match signal {
@@ -348,7 +354,7 @@ impl<O: Outside> Member<O> {
             } => {
                 // A Java learner forwards any multi. An empty one is refused as undecodable.
                 let is_unexpected =
-                    self.leader.has_keeper_writes && !self.takes_keeper_writes_of(id) && has_keeper_write(*op, body);
+                    self.duty.has_keeper_writes() && !self.takes_keeper_writes_of(id) && has_keeper_write(*op, body);
                 let request = SessionRequest {
                     session: *session,
                     ids: authinfo.as_deref().unwrap_or_default(),
@@ -432,7 +438,7 @@ impl<O: Outside> Member<O> {
                 out.send_tree(id);
             }
             LeaderEffect::Close(id, why) => {
-                self.learners.remove(&id);
+                self.duty.forget_learner(id);
                 out.close_learner(id, why);
             }
             LeaderEffect::Established(epoch) => self.serve_epoch(out, MemberRole::Leader, epoch),

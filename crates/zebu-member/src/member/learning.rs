@@ -12,6 +12,7 @@ use zebu_zab::LearnerEffect;
 
 use super::{Duty, Member};
 use crate::fault::Fault;
+use crate::links::Links;
 use crate::links::asked::{Asked, AskedBy};
 use crate::messages::config_text;
 use crate::outside::{Event, LearnerPort, MemberRole, Outside};
@@ -30,6 +31,7 @@ pub(super) const OFFERS: [Capability; 3] = [
 pub(super) struct Learning<R> {
     /// Id of the connection to the leader.
     connection: u64,
+    pub(super) links: Links,
     /// Requests that the leader has not answered yet.
     pub(super) asked: Asked,
     /// The sessions that this follower's observers have reported as active, until they are reported to the leader.
@@ -44,6 +46,7 @@ impl<R> Learning<R> {
     fn new(connection: u64) -> Self {
         Self {
             connection,
+            links: Links::default(),
             asked: Asked::new(),
             active_on_observers: BTreeMap::new(),
             received: None,
@@ -159,7 +162,7 @@ impl<O: Outside> Member<O> {
         config: Option<Bytes>,
     ) -> Result<(), Stopped> {
         match message {
-            LeaderMessage::NewLeader { epoch, .. } => self.moves.join(epoch, self.leader.promise()),
+            LeaderMessage::NewLeader { epoch, .. } => self.moves.join(epoch, self.duty.promise()),
             LeaderMessage::Ending { session } => {
                 self.node.session_is_ending(session);
                 self.send_to_current_learners(out, &message);
@@ -404,14 +407,17 @@ impl<O: Outside> Member<O> {
     /// Handles a signal of the leader. Returns `false` if its ping must also be handled as one of ZooKeeper's.
     fn take_leaders_signal(&mut self, out: &mut O, signal: Signal) -> Result<bool, Stopped> {
         let is_serving = self.node.role() == NodeRole::Learning;
+        let Some(leader) = self.duty.leader_mut() else {
+            return Ok(false);
+        };
         match signal {
             Signal::Beat(beat) => return self.take_leaders_beat(out, beat).map(|()| beat.time.is_none()),
-            Signal::CurrentRules => self.leader.is_current = true,
+            Signal::CurrentRules => leader.is_current = true,
             Signal::Terms(terms) => self.take_terms(out, terms),
-            Signal::KeeperWrites => self.leader.has_keeper_writes = true,
+            Signal::KeeperWrites => leader.has_keeper_writes = true,
             Signal::Room(report) => self.take_announcement(out, report.shortage),
             Signal::Tree(signal) => self.take_tree_signal(out, signal)?,
-            Signal::Drain(signal) => return Ok(self.leader.drain.take_signal(signal)),
+            Signal::Drain(signal) => return Ok(leader.drain.take_signal(signal)),
             Signal::Pause if is_serving => self.pause(out.host().mono()),
             Signal::Successor(successor) if is_serving => {
                 if self.role == MemberRole::Follower {

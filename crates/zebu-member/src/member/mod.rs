@@ -3,6 +3,7 @@
 
 mod batches;
 mod contact;
+mod duty;
 mod evictions;
 mod files;
 mod handover;
@@ -32,13 +33,11 @@ use zebu_proto::{Millis, Sid, Zxid};
 use zebu_zab::{Effect, Leader, LearnerId, LogPart, Outgoing, Peer};
 
 use self::contact::Contact;
+use self::duty::Duty;
 use self::holding::Holding;
 use self::leading::Leading;
-use self::learning::Learning;
-use self::settling::{Looking, Settling};
+use self::settling::Settling;
 use crate::fault::{Fault, Faults};
-use crate::links::leader::LeaderLink;
-use crate::links::learners::Learners;
 use crate::outside::{Event, LearnerPort, LogLimit, MemberRole, Outside};
 use crate::rules::digests::{Comparison, OwnTree};
 use crate::rules::early_clients::EarlyClients;
@@ -113,8 +112,6 @@ pub struct Member<O: Outside> {
     role: MemberRole,
     early_clients: EarlyClients<Conn<O>>,
     holding: Holding,
-    leader: LeaderLink,
-    learners: Learners,
     grace: Grace,
     evictions: Evictions,
     moves: Moves,
@@ -148,19 +145,6 @@ struct Ending {
     has_left: bool,
 }
 
-/// What a member is currently doing, with the state for that activity.
-enum Duty<O: Outside> {
-    /// The server has stopped leading, following or observing. It finishes writing its log before it looks for a new
-    /// leader.
-    Settling(Settling),
-    /// The member is looking for a leader.
-    Looking(Looking),
-    /// The server is the leader, or has been elected and is waiting for a quorum of followers to join it.
-    Leading(Leading),
-    /// The member is following or observing a leader, or is connecting to one.
-    Learning(Learning<O::ReceivedTree>),
-}
-
 impl<O: Outside> Member<O> {
     /// Creates a member. It does nothing until [`Member::begin`] is called.
     pub fn new(config: MemberConfig, mut node: Node<Conn<O>>, peer: Peer, out: &mut O) -> Self {
@@ -180,8 +164,6 @@ impl<O: Outside> Member<O> {
             role: MemberRole::Looking,
             early_clients: EarlyClients::new(now.mono),
             holding: Holding::default(),
-            leader: LeaderLink::default(),
-            learners: Learners::new(),
             grace: Grace::default(),
             evictions: Evictions::default(),
             moves: Moves::default(),
@@ -523,7 +505,7 @@ impl<O: Outside> Member<O> {
         }
         self.watch_trees(out);
         debug_assert!(
-            self.learners.keys().all(|id| self.peer.has_learner(*id)),
+            self.duty.learners().all(|(id, _)| self.peer.has_learner(*id)),
             "the record of a learner ends with its link"
         );
         Ok(())

@@ -71,9 +71,8 @@ impl<O: Outside> Member<O> {
             false => *room,
         };
         let is_any_short = self
-            .learners
-            .values()
-            .any(|learner| learner.room.is_some_and(|room| room.is_short()));
+            .duty
+            .any_learner(|learner| learner.room.is_some_and(|room| room.is_short()));
         let shortage = own.shortage().max(if is_any_short {
             voters.shortage()
         } else {
@@ -97,7 +96,10 @@ impl<O: Outside> Member<O> {
             self.begin_handover(Successor::Elected, now);
             return;
         }
-        let rooms = self.learners.values_mut().filter_map(|learner| learner.room.as_mut());
+        let rooms = self
+            .duty
+            .learners_mut()
+            .filter_map(|(_, learner)| learner.room.as_mut());
         if rooms.fold(own.wants_txn, |is_wanted, room| room.take_wish_for_txn() | is_wanted) && !is_handing_over {
             self.node.advance_zxid(out.host().now());
         }
@@ -120,20 +122,23 @@ impl<O: Outside> Member<O> {
 
     fn learn_with(&mut self, out: &mut O, room: &Room) {
         self.report_room(out, room);
-        let shortage = self.leader.room.shortage(room);
+        let Some(leader) = self.duty.leader() else { return };
+        let shortage = leader.room.shortage(room);
         self.node.limit_writes(shortage, u64::MAX);
         self.announce(out, shortage);
     }
 
     fn report_room(&mut self, out: &mut O, room: &Room) {
-        if let Some(report) = self.leader.room.report(room, self.node.applied()) {
+        if let Some(leader) = self.duty.leader_mut()
+            && let Some(report) = leader.room.report(room, self.node.applied())
+        {
             out.send_to_leader(&Signal::Room(report).into());
         }
     }
 
     /// Sends the shortage to the synchronized learners that do not have it yet.
     fn announce(&mut self, out: &mut O, shortage: Shortage) {
-        for (id, learner) in &mut self.learners {
+        for (id, learner) in self.duty.learners_mut() {
             if let Some(room) = learner
                 .room
                 .as_mut()
@@ -145,7 +150,11 @@ impl<O: Outside> Member<O> {
     }
 
     pub(super) fn take_announcement(&mut self, out: &mut O, shortage: Shortage) {
-        if self.leader.room.announced(shortage) {
+        if self
+            .duty
+            .leader_mut()
+            .is_some_and(|leader| leader.room.announced(shortage))
+        {
             let room = out.host().room();
             self.report_room(out, &room);
         }

@@ -10,6 +10,7 @@ use zebu_zab::LearnerId;
 
 use super::{Duty, Member};
 use crate::fault::Fault;
+use crate::links::Links;
 use crate::outside::{Event, MemberRole, Outside};
 use crate::rules::hold::Hold;
 
@@ -30,11 +31,11 @@ impl<O: Outside> Member<O> {
         if let Duty::Learning(learning) = &mut self.duty {
             sessions.extend(core::mem::take(&mut learning.active_on_observers).into_values());
         }
-        let contact = self.contact.as_ref().filter(|_| self.leader.is_current);
+        let contact = self.contact.as_ref().filter(|_| self.duty.has_current_leader());
         if contact.is_some_and(|contact| self.grace.misses_clients(contact.times, now)) {
             out.send_to_leader(&Signal::PartialReport.into());
         }
-        let states_remainder = self.leader.is_current && !self.has(Fault::ReportsWholeTimeouts);
+        let states_remainder = self.duty.has_current_leader() && !self.has(Fault::ReportsWholeTimeouts);
         let touch = |ActiveSession {
                          session,
                          timeout_ms,
@@ -56,7 +57,7 @@ impl<O: Outside> Member<O> {
     /// Renews the sessions in a learner's report. The learner hears of those that are past saving before it gets the
     /// confirmation of that report.
     pub(super) fn take_sessions(&mut self, out: &mut O, id: LearnerId, sessions: &[SessionTouch]) {
-        let Some(learner) = self.learners.get(&id) else { return };
+        let Some(learner) = self.duty.learner(id) else { return };
         let (key, now) = (key_of(learner.info.sid), out.host().now());
         for &SessionTouch { session, timeout_ms } in sessions {
             let is_in_time = self
@@ -134,7 +135,7 @@ impl<O: Outside> Member<O> {
     /// Sends a learner the reply to its REVALIDATE, as soon as that is safe.
     pub(super) fn answer_revalidation(&mut self, out: &mut O, id: LearnerId, session: SessionId, reply: Revalidation) {
         let now = out.host().mono();
-        if let Some(learner) = self.learners.get_mut(&id) {
+        if let Some(learner) = self.duty.learner_mut(id) {
             learner.handshakes.add(learner.info, session, reply, now, self.faults);
         }
         self.ask_quorum(now);
@@ -144,7 +145,7 @@ impl<O: Outside> Member<O> {
     /// Sends the answers that are due.
     pub(super) fn send_revalidations(&mut self, out: &mut O) {
         let (committed, confirmed_at) = (self.node.committed_until(), self.handshakes_confirmed_at());
-        for (id, learner) in &mut self.learners {
+        for (id, learner) in self.duty.learners_mut() {
             while let Some((session, reply)) = learner.handshakes.take_due(committed, confirmed_at) {
                 let has_ended = self.role == MemberRole::Leader && !self.node.sessions().is_live(session);
                 let valid = reply != Revalidation::Expired && !has_ended;
@@ -158,18 +159,19 @@ impl<O: Outside> Member<O> {
     }
 
     pub(super) fn has_handshakes(&self) -> bool {
-        self.node.has_handshakes() || self.learners.values().any(|learner| !learner.handshakes.is_empty())
+        self.node.has_handshakes() || self.duty.any_learner(|learner| !learner.handshakes.is_empty())
     }
 
     // Terms.
 
     /// Sets the terms of this leader. Call this before `epoch` becomes its `currentEpoch`.
     pub(super) fn set_own_terms(&mut self, out: &mut O, epoch: Epoch) {
-        self.leader.has_keeper_writes = out.host().read(|replica, _| replica.has_keeper());
+        let Some(links) = self.duty.links_mut() else { return };
+        links.leader.has_keeper_writes = out.host().read(|replica, _| replica.has_keeper());
         let Some(leader) = self.peer.as_leader().filter(|_| self.contact.is_some()) else {
             return;
         };
-        let promised = self
+        let promised = links
             .learners
             .iter()
             .filter(|(id, learner)| leader.has_promised(**id) && learner.info.has(Capability::HasAllMoves));
@@ -181,12 +183,12 @@ impl<O: Outside> Member<O> {
         if self.config.hold_clients_ms == 0 {
             self.moves.join(epoch, Terms { moves_since: None });
         }
-        (self.leader.is_current, self.leader.terms) = (true, Some(self.moves.terms()));
+        (links.leader.is_current, links.leader.terms) = (true, Some(self.moves.terms()));
     }
 
     /// Suspends this leader's terms while it has no room for the records of moves. Call this before its next pings.
     pub(super) fn watch_terms(&mut self, out: &mut O) -> Result<(), Stopped> {
-        if self.role != MemberRole::Leader || !self.leader.is_current {
+        if self.role != MemberRole::Leader || !self.duty.has_current_leader() {
             return Ok(());
         }
         let is_recorded =
@@ -194,7 +196,7 @@ impl<O: Outside> Member<O> {
         let terms = Terms {
             moves_since: self.moves.terms().moves_since.filter(|_| is_recorded),
         };
-        if self.leader.terms != Some(terms) {
+        if self.duty.promise() != terms {
             // The learners must get the records before the terms that vouch for them.
             self.propose(out)?;
             if self.role == MemberRole::Leader {
@@ -206,19 +208,21 @@ impl<O: Outside> Member<O> {
 
     /// Notes the leader's terms, and passes a change on.
     pub(super) fn take_terms(&mut self, out: &mut O, terms: Terms) {
-        self.leader.terms = Some(terms);
+        let Some(leader) = self.duty.leader_mut() else { return };
+        leader.terms = Some(terms);
         if let Some(epoch) = self.peer.established() {
-            self.moves.serve(epoch, self.leader.promise());
+            self.moves.serve(epoch, self.duty.promise());
         }
         self.send_to_current_learners(out, &Signal::Terms(terms).into());
     }
 
     /// Sends a learner what the leader supports. This precedes `NEWLEADER`.
     pub(super) fn send_terms(&mut self, out: &mut O, id: LearnerId) {
-        if let Some(terms) = self.leader.terms
-            && let Some(learner) = self.learners.get_mut(&id).filter(|learner| learner.is_current())
+        if let Some(Links { leader, learners }) = self.duty.links_mut()
+            && let Some(terms) = leader.terms
+            && let Some(learner) = learners.get_mut(&id).filter(|learner| learner.is_current())
         {
-            if self.leader.is_current {
+            if leader.is_current {
                 out.send_to_learner(id, &Signal::CurrentRules.into());
             }
             out.send_to_learner(id, &Signal::Terms(terms).into());
@@ -230,7 +234,7 @@ impl<O: Outside> Member<O> {
     }
 
     pub(super) fn send_to_current_learners(&self, out: &mut O, message: &LeaderMessage<Bytes>) {
-        for (id, _) in self.learners.iter().filter(|(_, learner)| learner.has_terms) {
+        for (id, _) in self.duty.learners().filter(|(_, learner)| learner.has_terms) {
             out.send_to_learner(*id, message);
         }
     }
@@ -238,12 +242,12 @@ impl<O: Outside> Member<O> {
     /// Returns whether a learner may forward Keeper's writes. Another one would make a result of each element of their
     /// transactions.
     pub(super) fn takes_keeper_writes_of(&self, id: LearnerId) -> bool {
-        self.leader.has_keeper_writes && self.has_offered(id, Capability::ForwardsKeeperWrites)
+        self.duty.has_keeper_writes() && self.has_offered(id, Capability::ForwardsKeeperWrites)
     }
 
     pub(super) fn has_offered(&self, id: LearnerId, capability: Capability) -> bool {
-        self.learners
-            .get(&id)
+        self.duty
+            .learner(id)
             .is_some_and(|learner| learner.info.has(capability))
     }
 
@@ -261,7 +265,8 @@ impl<O: Outside> Member<O> {
         }
         // Only terms prove that the leader is a zebu server. An observer master passes them on, but announces its own room
         // under any leader.
-        let asks_quorum = self.node.role() == NodeRole::Leading || self.leader.terms.is_some();
+        let has_terms = self.duty.leader().is_some_and(|leader| leader.terms.is_some());
+        let asks_quorum = self.node.role() == NodeRole::Leading || has_terms;
         let by = match asks_quorum || self.has(Fault::TrustsAnySync) {
             true => ConfirmBy::Sync,
             false => ConfirmBy::Transaction,

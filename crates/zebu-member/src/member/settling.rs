@@ -7,7 +7,6 @@ use zebu_zab::{RecentHistory, RoleEnd};
 
 use super::{Conn, Duty, Member};
 use crate::fault::Fault;
-use crate::links::leader::LeaderLink;
 use crate::outside::{Event, MemberRole, Outside};
 use crate::rules::digests::Comparison;
 use crate::rules::evictions::Evictions;
@@ -57,8 +56,6 @@ impl<O: Outside> Member<O> {
             out.host().mono().plus(delay_ms)
         });
         self.full_disk.end_role();
-        self.learners.clear();
-        self.leader = LeaderLink::default();
         self.grace = Grace::default();
         self.evictions = Evictions::default();
         self.comparison = Comparison::default();
@@ -134,8 +131,6 @@ impl<O: Outside> Member<O> {
 
     /// Ends the election, whether or not a leader was found.
     pub(super) fn end_search(&mut self, out: &mut O) {
-        assert!(self.learners.is_empty(), "no learner outlasts a role");
-        assert!(self.leader.terms.is_none(), "no terms outlast their leader");
         assert!(!self.handover.is_in_progress(), "no handover outlasts a role");
         out.note(Event::Found);
         if self.node.role() == NodeRole::ReadOnly {
@@ -224,7 +219,7 @@ impl<O: Outside> Member<O> {
         // Under one lock, so that no read overtakes the events of held clients.
         let abandoned = out.host().change(|replica, _, outputs| {
             replica.set_serving(serves);
-            replica.allow_keeper_writes(leader.is_some() && self.leader.has_keeper_writes);
+            replica.allow_keeper_writes(leader.is_some() && self.duty.has_keeper_writes());
             leader.map(|leader| self.node.resume_clients(replica, leader, now, outputs))
         });
         out.host().abandoned(abandoned.unwrap_or_default());

@@ -46,7 +46,7 @@ impl<O: Outside> Member<O> {
     /// Asks the learners, or reports a new difference to the leader. All commits that were sent must have been applied.
     pub(super) fn watch_trees(&mut self, out: &mut O) {
         let (mismatches, _) = self.node.divergences();
-        let has_news = self.leader.tree_answer.is_some() && self.own_tree.has_unreported(mismatches);
+        let has_news = self.tree_answer().is_some() && self.own_tree.has_unreported(mismatches);
         if !has_news && !self.comparison.is_due() || !self.own_tree.take_turn(out.host().mono()) {
             return;
         }
@@ -56,7 +56,7 @@ impl<O: Outside> Member<O> {
             out.send_to_leader(&LearnerMessage::Tree(TreeReport { digest: 0, ..own }));
         } else {
             self.comparison.begin(own);
-            for (id, _) in self.learners.iter().filter(|(_, learner)| learner.compares_trees) {
+            for (id, _) in self.duty.learners().filter(|(_, learner)| learner.compares_trees) {
                 out.send_to_learner(*id, &Signal::Tree(TreeSignal::Question).into());
             }
         }
@@ -67,7 +67,7 @@ impl<O: Outside> Member<O> {
 
     /// Notes that a learner begins to serve.
     pub(super) fn compare_with(&mut self, id: LearnerId) {
-        if let Some(learner) = self.learners.get_mut(&id)
+        if let Some(learner) = self.duty.learner_mut(id)
             && learner.info.has(Capability::ComparesTrees)
             && self.peer.as_leader().is_some()
         {
@@ -87,7 +87,7 @@ impl<O: Outside> Member<O> {
     }
 
     pub(super) fn tree_reported(&mut self, out: &mut O, id: LearnerId, report: TreeReport) {
-        let Some(learner) = self.learners.get(&id).filter(|learner| learner.compares_trees) else {
+        let Some(learner) = self.duty.learner(id).filter(|learner| learner.compares_trees) else {
             return;
         };
         let jury = Jury {
@@ -128,13 +128,19 @@ impl<O: Outside> Member<O> {
 
     // Learners.
 
+    fn tree_answer(&self) -> Option<TreeReport> {
+        self.duty.leader()?.tree_answer
+    }
+
     pub(super) fn take_tree_signal(&mut self, out: &mut O, signal: TreeSignal) -> Result<(), Stopped> {
-        match (signal, self.leader.tree_answer) {
+        match (signal, self.tree_answer()) {
             _ if self.node.role() != NodeRole::Learning => {}
             (TreeSignal::Question, _) => {
                 self.commit(out)?;
                 let answer = self.own_report(out);
-                self.leader.tree_answer = Some(answer);
+                if let Some(leader) = self.duty.leader_mut() {
+                    leader.tree_answer = Some(answer);
+                }
                 out.send_to_leader(&LearnerMessage::Tree(answer));
             }
             (TreeSignal::Outvoted, Some(answer)) => {
