@@ -76,8 +76,22 @@ pub enum Fault {
     DeniesGrace,
     /// A leader counts the time in which it had no quorum against the sessions.
     ExpiresWithoutQuorum,
-    /// The successor of a silent leader lets sessions expire before Java would have replaced that leader.
+    /// The successor of a silent leader starts the timeouts when it takes office, before Java would have replaced that leader.
     ExpiresBeforeSyncLimit,
+    /// A new leader counts `syncLimit` only from its own last contact with its predecessor, not from its voters'.
+    IgnoresVotersPatience,
+    /// A leader that came from an early election allows the next one at once.
+    SkipsCooldown,
+    /// A pause of the leader prolongs the sessions, but not its cooldown.
+    EndsCooldownOnTime,
+    /// A silent leader is replaced early although its successor will disconnect its clients (`leaderServes=no`).
+    FailsOverWithoutServing,
+    /// A server reads its tree again after each cut of its log.
+    ReloadsAfterEachCut,
+    /// A server keeps its tree after a cut of its log, although it has applied what is cut off.
+    KeepsAppliedTail,
+    /// A server keeps its tree although the store has not confirmed the cut of its log.
+    TrustsAnyCut,
     /// A silent leader is replaced early although a member has no leases.
     FailsOverBesideJava,
     /// A leader vouches for the moves of its predecessor although its voters may have lost their records.

@@ -88,6 +88,13 @@ pub trait Outside {
     /// Resumes logging after transaction `last`, and allows snapshots again.
     fn resume_files(&mut self, last: Zxid);
 
+    /// Removes the transactions after `last` from the log, none of which this server has applied. Returns whether the files
+    /// then hold a complete history that ends exactly with `last`. Called only between `release_files` and `resume_files`.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    fn cut_tail(&mut self, last: Zxid) -> Result<bool, Stopped>;
+
     /// Tries to remove all transactions after `last` from the log. Called only between `release_files` and
     /// `resume_files`.
     ///
@@ -308,6 +315,11 @@ pub enum Event<'a> {
         connections: usize,
         /// How long no leader with a quorum has confirmed the activity of this server's sessions.
         unconfirmed_ms: u64,
+    },
+    /// This leader came from an early election, and allows no other one for at least this time.
+    Cooldown {
+        /// The time in milliseconds.
+        ms: u64,
     },
     /// The connections of the previous role continue, or are closed.
     HoldEnded(&'a HoldReport),

@@ -75,6 +75,12 @@ impl Expiry {
         plain.max(lease_start.plus(self.leased_ms() + RECONNECT_MS))
     }
 
+    /// Returns the latest time to which grace can keep the session.
+    #[must_use]
+    pub fn end_of_grace(self) -> Millis {
+        self.deadline(Some(self.active_at.plus(self.timeout_ms / 3)))
+    }
+
     /// Returns the timeout, or the longer time for which the shortest lease needs the session.
     fn leased_ms(self) -> u64 {
         self.timeout_ms.max((LEASE_MS_MIN * 10).div_ceil(9))
@@ -106,6 +112,7 @@ mod tests {
         ] {
             assert_eq!(SESSION.deadline(unheard_since.map(Millis)), Millis(end));
         }
+        assert_eq!(SESSION.end_of_grace(), Millis(18_500));
     }
 
     #[test]

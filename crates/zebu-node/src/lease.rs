@@ -12,7 +12,7 @@ use zebu_proto::Millis;
 use crate::session::SessionHandle;
 
 /// The shortest lease of a connection. On a long link, it must last until the next confirmation arrives.
-pub const LEASE_MS_MIN: u64 = 1500;
+pub(crate) const LEASE_MS_MIN: u64 = 1500;
 
 /// The time up to which a leader with a quorum has seen the activity of this server's sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -46,20 +46,19 @@ impl Confirmation {
         }
     }
 
-    /// Returns whether no later leader can have expired the session.
+    /// Returns the first time at which the lease against a later leader is over.
     #[inline]
-    fn outlasts_election(self, session: SessionLease, now: Millis) -> bool {
+    pub(crate) fn lapse(self, session: SessionLease) -> Option<Millis> {
         let lease_ms = less_margin(session.timeout_ms.min(session.recorded_timeout_ms)).max(LEASE_MS_MIN);
         self.at()
-            .is_none_or(|at| now <= at.max(session.confirmed_activity).plus(lease_ms))
+            .map(|at| at.max(session.confirmed_activity).plus(lease_ms + 1))
     }
 
-    /// Returns whether the session's connection may stay open. It ends with the lease against a later leader, but
-    /// `backlog_ms` later on a server whose confirmations keep arriving that late: the leader still hears of its clients.
+    /// Returns whether no later leader can have expired the session, so that its connection may stay open.
     #[must_use]
     #[inline]
-    pub fn keeps_connection(self, session: SessionLease, backlog_ms: u64, now: Millis) -> bool {
-        self.outlasts_election(session, Millis(now.0.saturating_sub(backlog_ms)))
+    pub fn keeps_connection(self, session: SessionLease, now: Millis) -> bool {
+        self.lapse(session).is_none_or(|at| now < at)
     }
 
     /// Returns whether no leader can have expired the session. Otherwise a read must wait for a sync.
@@ -67,7 +66,7 @@ impl Confirmation {
     #[inline]
     pub fn accepts_read(self, session: SessionLease, now: Millis) -> bool {
         let is_renewed = now <= session.confirmed_activity.plus(less_margin(session.timeout_ms));
-        (is_renewed || !matches!(self, Self::OfLearner(_))) && self.outlasts_election(session, now)
+        (is_renewed || !matches!(self, Self::OfLearner(_))) && self.keeps_connection(session, now)
     }
 }
 
@@ -80,27 +79,23 @@ const fn less_margin(ms: u64) -> u64 {
 pub struct Leases {
     /// The time, shifted left by one bit that is set on a learner. `u64::MAX` stands for [`Confirmation::Unused`].
     bits: AtomicU64,
-    /// See [`Confirmation::keeps_connection`].
-    backlog_ms: AtomicU64,
 }
 
 impl Leases {
     pub(crate) const fn new() -> Self {
         Self {
             bits: AtomicU64::new(u64::MAX),
-            backlog_ms: AtomicU64::new(0),
         }
     }
 
     /// Renews the leases.
-    pub fn confirm(&self, confirmation: Confirmation, backlog_ms: u64) {
+    pub fn confirm(&self, confirmation: Confirmation) {
         let bits = match confirmation {
             Confirmation::Unused => u64::MAX,
             Confirmation::OfLeader(at) => at.0 << 1,
             Confirmation::OfLearner(at) => at.0 << 1 | 1,
         };
         self.bits.store(bits, Ordering::Release);
-        self.backlog_ms.store(backlog_ms, Ordering::Release);
     }
 
     /// Returns the latest confirmation.
@@ -122,16 +117,14 @@ impl Leases {
             recorded_timeout_ms: timeout_ms,
             confirmed_activity: Millis(0),
         };
-        confirmation.at() != Some(Millis(0)) && !confirmation.outlasts_election(session, now)
+        confirmation.at() != Some(Millis(0)) && !confirmation.keeps_connection(session, now)
     }
 
     /// See [`Confirmation::keeps_connection`]. A local session cannot expire elsewhere.
     #[must_use]
     #[inline]
     pub fn cover(&self, session: &SessionHandle, now: Millis) -> bool {
-        // In this order, a backlog that has just ended is never combined with the confirmation before.
-        let backlog_ms = self.backlog_ms.load(Ordering::Acquire);
-        self.confirmation().keeps_connection(session.lease(), backlog_ms, now) || session.is_local()
+        self.confirmation().keeps_connection(session.lease(), now) || session.is_local()
     }
 
     /// See [`Confirmation::accepts_read`]. `now` must not be earlier than the arrival of the read.
@@ -166,9 +159,9 @@ mod tests {
                 confirmed_activity: Millis(active),
             };
             let leases = Leases::new();
-            leases.confirm(confirmation, 700);
+            leases.confirm(confirmation);
             let reads = [0, 1].map(|ms| leases.confirmation().accepts_read(session, Millis(last_read + ms)));
-            let stays = [0, 1].map(|ms| confirmation.keeps_connection(session, 700, Millis(last_connected + 700 + ms)));
+            let stays = [0, 1].map(|ms| confirmation.keeps_connection(session, Millis(last_connected + ms)));
             assert_eq!([reads, stays], [[true, false]; 2], "{confirmation:?}, {session:?}");
         }
     }

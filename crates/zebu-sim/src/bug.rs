@@ -183,7 +183,7 @@ pub enum Bug {
     GraceDenied,
     /// An observer master confirms a report of active sessions that it has not passed on.
     UnrelayedReportConfirmed,
-    /// The successor of a silent leader lets sessions expire before `syncLimit`.
+    /// The successor of a silent leader starts the timeouts on taking office, before `syncLimit` has passed.
     ExpiredBeforeSyncLimit,
     /// A silent leader is replaced early although a member runs Java.
     EarlyFailoverBesideJava,
@@ -275,6 +275,24 @@ pub enum Bug {
     EvictedUnconfirmed,
     /// A leader ends a session for an operator although a lease of an earlier leader may last.
     EvictedDespiteOldLease,
+    /// Only the node thread closes connections at their deadlines, also while it is blocked.
+    DeadlinesAwaitNodeThread,
+    /// A new leader counts `syncLimit` only from its own last contact with its predecessor.
+    VotersPatienceIgnored,
+    /// A leader that came from an early election allows the next one at once.
+    CooldownSkipped,
+    /// A pause of the leader prolongs the sessions beyond its cooldown.
+    CooldownOutlived,
+    /// A silent leader is replaced early in spite of `leaderServes=no`.
+    EarlyFailoverWithoutServing,
+    /// A server reads its tree again after each cut of its log.
+    ReloadedAfterEachCut,
+    /// A server keeps its tree after a cut of its log, although it has applied what is cut off.
+    AppliedTailKept,
+    /// A server keeps its tree although the store has not confirmed the cut of its log.
+    UnconfirmedCutTrusted,
+    /// A deposed leader cannot repeat the writes of its own clients.
+    OwnWritesForgotten,
 }
 
 impl Bug {
@@ -339,6 +357,14 @@ impl Bug {
             Self::EarlierConfirmationShared => Some(Fault::SharesEarlierConfirmation),
             Self::EvictedUnconfirmed => Some(Fault::EvictsUnconfirmed),
             Self::EvictedDespiteOldLease => Some(Fault::EvictsDespiteOldLeases),
+            Self::VotersPatienceIgnored => Some(Fault::IgnoresVotersPatience),
+            Self::CooldownSkipped => Some(Fault::SkipsCooldown),
+            Self::CooldownOutlived => Some(Fault::EndsCooldownOnTime),
+            Self::EarlyFailoverWithoutServing => Some(Fault::FailsOverWithoutServing),
+            Self::ReloadedAfterEachCut => Some(Fault::ReloadsAfterEachCut),
+            Self::AppliedTailKept => Some(Fault::KeepsAppliedTail),
+            Self::UnconfirmedCutTrusted => Some(Fault::TrustsAnyCut),
+            Self::OwnWritesForgotten => Some(Fault::InHold(HoldFault::ForgetsOwnWrites)),
             _ => None,
         }
     }
@@ -384,7 +410,7 @@ impl Bug {
     }
 
     /// All faults.
-    pub const ALL: [Self; 120] = [
+    pub const ALL: [Self; 129] = [
         Self::AckBeforeFlush,
         Self::EpochNotSaved,
         Self::HistoryAckedBeforeDurable,
@@ -505,5 +531,14 @@ impl Bug {
         Self::EarlierConfirmationShared,
         Self::EvictedUnconfirmed,
         Self::EvictedDespiteOldLease,
+        Self::DeadlinesAwaitNodeThread,
+        Self::VotersPatienceIgnored,
+        Self::CooldownSkipped,
+        Self::CooldownOutlived,
+        Self::EarlyFailoverWithoutServing,
+        Self::ReloadedAfterEachCut,
+        Self::AppliedTailKept,
+        Self::UnconfirmedCutTrusted,
+        Self::OwnWritesForgotten,
     ];
 }

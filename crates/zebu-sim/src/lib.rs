@@ -3,7 +3,7 @@
 //! [`run`] starts an ensemble and injects faults for a while:
 //!
 //! * Servers: pauses, clock jumps, and crashes that lose unsynced data or interrupt a disk operation.
-//! * Disks: failed syncs, low or exhausted space, wiped data, and damaged files.
+//! * Disks: failed, slow and hanging syncs, slow reads, low or exhausted space, wiped data, and damaged files.
 //! * Network: one-way and two-way partitions, lost connections, and long delays.
 //!
 //! Meanwhile, clients write, sync, read, set watches, move between servers and fall silent. After the faults stop,
@@ -39,6 +39,8 @@
 //! * I20: with `linearizableReads`, a read shows at least the state that any client had seen before it began.
 //! * I21: a lock has one holder. No read is answered that arrives after its session has expired.
 //! * I22: dead sessions end in time, and a close that a server has received is carried out.
+//! * I23: a running server has closed a connection when its session expires, even if its node thread is blocked.
+//! * I24: an early election ends no session sooner than Java would, and prolongs a dead one at most once.
 //!
 //! In addition, each reply matches its request, arrives in order, and shows the state at its zxid. A read after a
 //! `sync` returns fresh data. No watch event is late. An unanswered write takes effect at most once. The table in
@@ -120,6 +122,8 @@ pub struct Plan {
     pub has_keeper: bool,
     /// `linearizableReads`, on all servers but those of Java. Java leaders then answer syncs without asking a quorum.
     pub has_linearizable_reads: bool,
+    /// `leaderServes`. Only scenarios switch it off.
+    pub leader_serves: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -421,6 +425,7 @@ impl Plan {
         has_prompt_clients: false,
         has_keeper: false,
         has_linearizable_reads: false,
+        leader_serves: true,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,
@@ -464,6 +469,8 @@ pub struct Report {
     pub log_reads: u64,
     /// Number of synchronizations in which a learner had to truncate its log.
     pub truncations: u64,
+    /// Number of times that a running server read its tree again.
+    pub reloads: u64,
     /// Number of synchronizations in which a learner received the whole tree.
     pub snapshots: u64,
     /// Number of times that a server replaced its files with a leader's tree.
@@ -536,6 +543,7 @@ impl Report {
         self.diffs += other.diffs;
         self.log_reads += other.log_reads;
         self.truncations += other.truncations;
+        self.reloads += other.reloads;
         self.snapshots += other.snapshots;
         self.installs += other.installs;
         self.own_snapshots += other.own_snapshots;

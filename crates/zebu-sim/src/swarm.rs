@@ -45,6 +45,8 @@ pub struct Mix {
     pub(crate) link_ms: u64,
     /// The longest time that a server needs to apply a transaction.
     pub(crate) work_ms_max: u64,
+    /// The longest time that a running server needs to read its tree again.
+    pub(crate) load_ms_max: u64,
     /// Whether clients send floods and read slowly, and servers admit writes in turns.
     pub(crate) has_floods: bool,
     /// Whether the next flooding client dies, and leaves more writes than its server gets through in a few timeouts.
@@ -164,6 +166,7 @@ fn draw_mix(seed: u64, random: &mut Random, plan: &Plan) -> Mix {
         has_late_messages: random.once_in(4),
         link_ms: if random.once_in(8) { random.below(80) } else { 0 },
         work_ms_max: one_of(random, &[0, 0, 0, 0, 20, 400]),
+        load_ms_max: one_of(random, &[0, 0, 500, 12_000]),
         // A flood would use up the few spare zxids, like busy clients.
         has_floods: matches!(seed % 8, 4 | 5) && plan.counter_end.is_none(),
         has_backlog: false,

@@ -450,6 +450,15 @@ fn every_injectable_bug_is_covered() {
         Bug::JavaSyncTrusted,
         Bug::EarlierConfirmationShared,
         Bug::EvictedDespiteOldLease,
+        Bug::DeadlinesAwaitNodeThread,
+        Bug::VotersPatienceIgnored,
+        Bug::CooldownSkipped,
+        Bug::CooldownOutlived,
+        Bug::EarlyFailoverWithoutServing,
+        Bug::ReloadedAfterEachCut,
+        Bug::AppliedTailKept,
+        Bug::UnconfirmedCutTrusted,
+        Bug::OwnWritesForgotten,
     ];
     assert_eq!(others, in_scenarios);
 }

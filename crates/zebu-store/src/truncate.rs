@@ -46,19 +46,42 @@ impl Store {
                 reason: "the log lacks transactions that are in a later snapshot",
             });
         }
-        let logs = self.logs()?;
         let shared = self.shared();
         shared.expect_no_more(last)?;
         // Remove the snapshots first. Otherwise, after a crash, a leftover snapshot would restore transactions that are
         // no longer in the log.
         shared.discard_snapshots(&shared.disposal(replaced)?, tainted)?;
-        let (kept, later): (Vec<LogFile>, Vec<LogFile>) = logs.into_iter().partition(|log| log.first <= to);
-        let later = later.into_iter().rev().map(|log| log.path);
-        shared.remove_in_order(&shared.log_dir, later)?;
-        if let Some(file) = kept.last() {
-            self.cut_after(file, to)?;
-        }
+        self.cut_logs(to)?;
         Ok(last)
+    }
+
+    /// Removes the transactions after `last` from the log, without reading a snapshot. Only for a server that has never
+    /// applied such a transaction: the name of a fuzzy snapshot does not show all that is in it.
+    ///
+    /// Returns whether the files now hold a complete history that ends exactly with `last`. If not, nothing has changed: a
+    /// snapshot has a later zxid, or the log does not lead from the newest snapshot to `last`.
+    ///
+    /// # Errors
+    /// If the log is damaged or the disk fails, as in [`Store::truncate_log`].
+    pub fn cut_tail(&self, last: Zxid) -> Result<bool, StoreError> {
+        let newest = self.snapshots()?.iter().map(|snapshot| snapshot.zxid).max();
+        let Some(base) = newest.filter(|newest| *newest <= last) else {
+            return Ok(false);
+        };
+        if self.around(last, base)?.0 != last {
+            return Ok(false);
+        }
+        self.shared().expect_no_more(last)?;
+        self.cut_logs(last)?;
+        Ok(true)
+    }
+
+    /// Removes the records after `to`, newest first, so that a crash leaves no gap.
+    fn cut_logs(&self, to: Zxid) -> Result<(), StoreError> {
+        let (kept, later): (Vec<LogFile>, Vec<LogFile>) = self.logs()?.into_iter().partition(|log| log.first <= to);
+        let later = later.into_iter().rev().map(|log| log.path);
+        self.shared().remove_in_order(&self.shared().log_dir, later)?;
+        kept.last().map_or(Ok(()), |file| self.cut_after(file, to))
     }
 
     /// Chooses the snapshot to keep when the log is truncated to zxid `to`: the newest undamaged snapshot that contains

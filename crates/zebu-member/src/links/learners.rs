@@ -7,6 +7,7 @@ use zebu_zab::LearnerId;
 
 use super::round_trip::RoundTrip;
 use crate::rules::drains::FollowerDrain;
+use crate::rules::early_election::Patience;
 use crate::rules::failure_detector::Pulse;
 use crate::rules::handover::Pause;
 use crate::rules::handshakes::Handshakes;
@@ -22,6 +23,7 @@ pub(crate) struct Learner {
     pub(crate) info: LearnerInfo,
     /// Whether the learner has received the leader's terms.
     pub(crate) has_terms: bool,
+    pub(crate) patience: Patience,
     pub(crate) pulse: Pulse,
     pub(crate) reports: Reports,
     /// Whether the learner has said that its next report lacks the sessions of an observer.
@@ -38,10 +40,11 @@ pub(crate) struct Learner {
 }
 
 impl Learner {
-    pub(crate) fn new(info: LearnerInfo, is_follower: bool) -> Self {
+    pub(crate) fn new(info: LearnerInfo, is_follower: bool, patience: Patience) -> Self {
         Self {
             info,
             has_terms: false,
+            patience,
             pulse: Pulse::default(),
             reports: Reports::default(),
             is_report_partial: false,

@@ -1,18 +1,19 @@
-//! Exchanges heartbeats, renews and ends leases, and gives up on silent servers. The rules are in the crate's README.
+//! Exchanges heartbeats, renews leases, and gives up on silent servers. The rules are in the crate's README.
 
 use alloc::vec::Vec;
 
-use zebu_node::{Confirmation, Host, RECONNECT_MS, Stopped};
-use zebu_proto::quorum::{Beat, Capability, Doubt, Notification, Signal};
+use zebu_node::{Confirmation, Host, Stopped};
+use zebu_proto::quorum::{Beat, Doubt, Notification, Signal};
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{Leader, LearnerId, Outgoing};
 
-use super::Member;
+use super::{Duty, Member};
 use crate::fault::Fault;
 use crate::links::Links;
 use crate::links::learners::Learner;
 use crate::outside::{Event, MemberRole, Outside};
-use crate::rules::failure_detector::{FailureDetector, Pulse};
+use crate::rules::early_election::{Cooldown, Patience};
+use crate::rules::failure_detector::FailureDetector;
 use crate::rules::leases::{Confirmations, Confirmer};
 use crate::rules::pre_vote::PreVote;
 use crate::rules::times::ContactTimes;
@@ -28,17 +29,11 @@ pub(super) struct Contact {
     pub(super) times: ContactTimes,
     pub(super) detector: FailureDetector,
     pub(super) confirmations: Confirmations,
-    /// Until when a Java server would have stayed in the last role, if a silence has ended that role sooner.
-    patience: Option<Millis>,
+    pub(super) patience: Patience,
     role_began_at: Millis,
 }
 
 impl Contact {
-    /// Returns whether a Java server would still be in a role that a silence has ended here.
-    pub(super) fn has_left_early(&self, now: Millis) -> bool {
-        self.patience > Some(now)
-    }
-
     /// Returns since when this server waits for a confirmation, if that is longer than usual.
     pub(super) fn unconfirmed_since(&self, now: Millis) -> Option<Millis> {
         let awaits_first = self.confirmations.latest().at() == Some(Millis(0));
@@ -59,7 +54,7 @@ impl<O: Outside> Member<O> {
             times,
             detector: FailureDetector::new(times),
             confirmations: Confirmations::new(times),
-            patience: None,
+            patience: Patience::default(),
             role_began_at: Millis(0),
         });
     }
@@ -71,7 +66,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    /// Closes the connections whose leases have ended, and gives up on silent servers.
+    /// Renews the leases of a leader, and gives up on silent servers.
     pub(super) fn watch_contact(&mut self, out: &mut O) -> Result<(), Stopped> {
         let now = out.host().mono();
         if let Some(at) = self.peer.as_leader().and_then(Leader::confirmed_at) {
@@ -104,26 +99,17 @@ impl<O: Outside> Member<O> {
         }
         self.adapt_limit(now);
         self.note_transfers(out, now);
-        self.close_lapsed(out, now);
         self.watch_silence(out, now)?;
         self.plan_check(now);
         Ok(())
     }
 
     fn plan_check(&mut self, now: Millis) {
-        let Some(Contact {
-            detector,
-            confirmations,
-            ..
-        }) = &mut self.contact
-        else {
-            return;
-        };
-        let is_idle = self.peer.established().is_none() && !self.node.has_connections();
-        let pulse = self.duty.leader().map_or_else(Pulse::default, |leader| leader.pulse);
-        match confirmations.first_lapse().filter(|_| !is_idle) {
-            None => detector.check_at(None),
-            lapse => detector.plan_check(&pulse, lapse, now),
+        let Some(contact) = &mut self.contact else { return };
+        let has_beats = self.peer.established().is_some() && contact.confirmations.latest() != Confirmation::Unused;
+        match self.duty.leader().filter(|_| has_beats) {
+            Some(leader) => contact.detector.plan_check(&leader.pulse, now),
+            None => contact.detector.check_at(None),
         }
     }
 
@@ -132,7 +118,7 @@ impl<O: Outside> Member<O> {
     /// Begins the leases of a role. Held connections keep theirs until the new leader confirms more.
     pub(super) fn begin_leases(&mut self, out: &mut O, role: MemberRole) {
         let now = out.host().mono();
-        self.close_lapsed(out, now);
+        self.close_overdue(out);
         let Some(contact) = &mut self.contact else { return };
         contact.role_began_at = now;
         let held = contact.confirmations.at().filter(|_| self.node.has_connections());
@@ -155,19 +141,29 @@ impl<O: Outside> Member<O> {
         self.plan_check(now);
     }
 
-    /// Keeps all sessions of this new leader for as long as a server of its predecessor may still have their clients.
-    pub(super) fn outlast_old_leases(&mut self, now: Millis) {
+    /// Starts the timeouts of this new leader's sessions. After an early election they start when Java's would, and a
+    /// cooldown begins.
+    pub(super) fn inherit_sessions(&mut self, out: &mut O) {
         let Some(contact) = &self.contact else { return };
-        // This server may have lost the predecessor for another reason, while its voters were the ones to give up early.
-        let patience = match !contact.has_left_early(now)
-            && self.duty.any_learner(|learner| learner.info.has(Capability::LeftEarly))
+        let now = out.host().mono();
+        // Java would have elected once the last of these servers had lost its patience.
+        let voters = self.duty.learners().filter(|_| !self.has(Fault::IgnoresVotersPatience));
+        let patience = voters.fold(contact.patience, |latest, (_, learner)| latest.max(learner.patience));
+        let start = patience.start_of_timeouts(now);
+        let delayed = start.filter(|_| !self.has(Fault::ExpiresBeforeSyncLimit));
+        self.node.start_timeouts(delayed.unwrap_or(now), now);
+        let sessions = self.node.sessions().page(None, usize::MAX);
+        if let Some(start) = start.filter(|_| !self.has(Fault::SkipsCooldown))
+            && let Some(longest_ms) = sessions.map(|session| session.timeout_ms()).max()
+            && let Duty::Leading(leading) = &mut self.duty
         {
-            true => Some(now.plus(contact.times.sync_ms)),
-            false => contact.patience,
-        };
-        let patience = patience.filter(|_| !self.has(Fault::ExpiresBeforeSyncLimit));
-        let until = patience.map_or(now, |end| end.plus(RECONNECT_MS));
-        self.node.outlast_old_leases(until, now);
+            let cooldown = leading
+                .cooldown
+                .insert(Cooldown::begin(longest_ms, self.config.tick_ms, start, now));
+            let ms = cooldown.until().since(now);
+            out.note(Event::Cooldown { ms });
+            self.adapt_limit(now);
+        }
     }
 
     fn confirm(&mut self, out: &mut O, at: Millis, now: Millis) {
@@ -187,52 +183,32 @@ impl<O: Outside> Member<O> {
             if let Some(began_at) = outage.filter(|_| !self.has(Fault::ExpiresWithoutQuorum)) {
                 self.node.prolong_sessions(|expiry| expiry.after_outage(began_at, now));
             }
+            self.advance_cooldown(outage.is_some(), at, now);
             self.answer_own_handshakes(out);
         }
     }
 
-    fn publish_leases(&self, out: &mut O) {
-        if let Some(contact) = self.contact.as_ref().filter(|_| !self.has(Fault::IgnoresLeases)) {
-            let (latest, backlog_ms) = (contact.confirmations.latest(), contact.confirmations.backlog_ms());
-            out.host()
-                .read(|replica, _| replica.leases().confirm(latest, backlog_ms));
+    fn advance_cooldown(&mut self, follows_outage: bool, confirmed_at: Millis, now: Millis) {
+        let Duty::Leading(leading) = &mut self.duty else { return };
+        if let Some(cooldown) = &mut leading.cooldown
+            && follows_outage
+            && !self.faults.has(Fault::EndsCooldownOnTime)
+        {
+            cooldown.after_outage(now);
         }
-    }
-
-    fn close_lapsed(&mut self, out: &mut O, now: Millis) {
-        let Some(Contact { confirmations, .. }) = &self.contact else {
-            return;
-        };
-        if confirmations.first_lapse().is_none_or(|at| now < at) {
-            return;
-        }
-        let unconfirmed_ms = confirmations.at().map_or(0, |at| now.since(at));
-        let lapsed = out
-            .host()
-            .read(|replica, outputs| self.node.close_lapsed(replica, now, outputs));
-        if !lapsed.is_empty() {
-            out.note(Event::LeasesLapsed {
-                connections: lapsed.len(),
-                unconfirmed_ms,
-            });
-        }
-        for conn in lapsed {
-            self.disconnected(out, conn);
-        }
+        leading.cooldown.take_if(|cooldown| cooldown.is_over(confirmed_at));
     }
 
     // Silence.
 
     /// Sets the limit for silence. A learner's objection to an early failover travels to the leader, and from there to all.
     pub(super) fn adapt_limit(&mut self, now: Millis) {
+        let has_objection =
+            self.objects_to_early_election() || self.duty.any_learner(|learner| learner.pulse.objects());
         let Some(contact) = &mut self.contact else { return };
         if self.duty.any_learner(Learner::lacks_leases) {
             contact.detector.learner_lacks_leases(now);
         }
-        // An earlier leader does not say whether it has Java learners. Without records of moves, a failover would close
-        // connections that Java keeps.
-        let objects = !self.duty.has_current_leader() || !self.duty.records_moves() && self.config.hold_clients_ms > 0;
-        let has_objection = objects || self.duty.any_learner(|learner| learner.pulse.objects());
         // Learners get the leader's limit, and with it the length of the links.
         let round_trip_ms = if self.role == MemberRole::Leader {
             contact.confirmations.lag_ms()
@@ -240,6 +216,15 @@ impl<O: Outside> Member<O> {
             0
         };
         contact.detector.adapt(round_trip_ms, has_objection, now, self.faults);
+    }
+
+    fn objects_to_early_election(&self) -> bool {
+        // An earlier leader does not say whether it has Java learners.
+        let may_lack_leases = !self.duty.has_current_leader();
+        // Either would make an election close connections that Java keeps.
+        let cannot_hold = !self.duty.records_moves() && self.config.hold_clients_ms > 0;
+        let winner_disconnects = !self.config.leader_serves && !self.has(Fault::FailsOverWithoutServing);
+        may_lack_leases || cannot_hold || winner_disconnects || self.duty.is_cooling_down()
     }
 
     /// Gives up on the learners and the leader that have been silent for too long, where that can help.
@@ -294,9 +279,11 @@ impl<O: Outside> Member<O> {
     /// Notes that a role ends, and returns until when a Java server would have stayed in it.
     pub(super) fn end_contact(&mut self, now: Millis) -> Millis {
         let Some(contact) = &mut self.contact else { return now };
-        let silent_since = contact.unconfirmed_since(now);
+        // The last contact is the usual arrival of the last confirmation. Its real arrival may have waited out the silence.
+        let last_contact = |at: Millis| at.plus(contact.confirmations.lag_ms()).max(contact.role_began_at);
+        let silent_since = contact.unconfirmed_since(now).map(last_contact);
         let patience = silent_since.and_then(|since| contact.detector.end_of_patience(since, now));
-        contact.patience = contact.patience.max(patience);
+        contact.patience.role_ended(patience, now);
         patience.filter(|_| !self.has(Fault::HoldsLessThanJava)).unwrap_or(now)
     }
 

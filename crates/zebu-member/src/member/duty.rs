@@ -73,6 +73,11 @@ impl<O: Outside> Duty<O> {
         self.promise().moves_since.is_some()
     }
 
+    /// Returns whether this server leads, and allows no early election yet.
+    pub(super) const fn is_cooling_down(&self) -> bool {
+        matches!(self, Self::Leading(Leading { cooldown: Some(_), .. }))
+    }
+
     // Learners.
 
     pub(super) fn learners(&self) -> impl DoubleEndedIterator<Item = (&LearnerId, &Learner)> {

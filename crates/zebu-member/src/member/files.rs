@@ -34,23 +34,38 @@ impl<O: Outside> Member<O> {
         self.has_complete_log() && self.peer.is_trusted()
     }
 
-    /// Reloads the server's data from disk, and resumes logging after the last transaction found there. If
-    /// `truncate_after` is given, first removes all transactions after that zxid from the log. Returns the most recent
-    /// transactions.
-    pub(super) fn reload(&mut self, out: &mut O, truncate_after: Option<Zxid>) -> Result<RecentHistory, Stopped> {
-        // Held clients continue if the tree that is read is the one that they know.
-        if truncate_after.is_some() {
-            self.apply_log(out, truncate_after)?;
-        }
-        self.holding.unapplied_until = None;
+    /// Removes the transactions after `wanted` from the log and the tree. Returns the transaction with which both end then,
+    /// which is another one if the files cannot be cut there.
+    pub(super) fn truncate(&mut self, out: &mut O, wanted: Zxid) -> Result<Zxid, Stopped> {
+        self.apply_log(out, Some(wanted))?;
         self.moves.log_replaced();
-        if truncate_after != Some(self.node.applied()) {
+        // Held clients continue only with the tree that they know.
+        if self.node.applied() != wanted {
             self.end_hold_for_new_tree(out);
         }
         out.release_files();
-        if let Some(last) = truncate_after {
-            out.truncate_log(last, self.old_files())?;
+        let is_tree_right = self.node.tree_ends_with(wanted) || self.has(Fault::KeepsAppliedTail);
+        let may_keep_tree = is_tree_right && self.may_snapshot() && !self.has(Fault::ReloadsAfterEachCut);
+        if may_keep_tree && (out.cut_tail(wanted)? || self.has(Fault::TrustsAnyCut)) {
+            self.node.drop_unapplied();
+            self.continue_log(out, wanted);
+            return Ok(wanted);
         }
+        out.truncate_log(wanted, self.old_files())?;
+        Ok(self.read_files(out)?.last())
+    }
+
+    /// Replaces the tree with the one on disk. Returns the most recent transactions.
+    pub(super) fn reload(&mut self, out: &mut O) -> Result<RecentHistory, Stopped> {
+        self.holding.unapplied_until = None;
+        self.moves.log_replaced();
+        self.end_hold_for_new_tree(out);
+        out.release_files();
+        self.read_files(out)
+    }
+
+    /// Reads the released files, and resumes logging after their last transaction.
+    fn read_files(&mut self, out: &mut O) -> Result<RecentHistory, Stopped> {
         let (recent, remains) = out.reload()?;
         if let Some(remains) = remains {
             self.follow_up(out, |peer, _, effects| peer.found_damage(remains, effects));

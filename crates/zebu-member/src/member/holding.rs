@@ -2,13 +2,13 @@
 
 use alloc::vec::Vec;
 
-use zebu_node::{ClientRequests, Host, Loss, SessionHandle, Shortage, Stopped};
+use zebu_node::{ClientRequests, Host, Loss, Shortage, Stopped};
 use zebu_proto::{Epoch, Millis, Zxid};
 
-use super::{Duty, Member};
+use super::Member;
 use crate::fault::Fault;
 use crate::outside::{Event, MemberRole, Outside};
-use crate::rules::hold::{Check, Hold};
+use crate::rules::hold::Hold;
 
 /// Most output that is kept for held clients. A server with little memory keeps only as much as may wait for its log.
 const WITHHELD_BYTES_MAX: usize = 64 << 20;
@@ -41,6 +41,7 @@ impl<O: Outside> Member<O> {
     /// connections are dropped.
     pub(super) fn unpark_requests(&mut self, out: &mut O) {
         self.holding.hold = Hold::None;
+        self.publish_hold(out);
         let mut parked = core::mem::take(&mut self.holding.parked);
         if self.has(Fault::ReordersParked) {
             parked.reverse();
@@ -97,39 +98,28 @@ impl<O: Outside> Member<O> {
         {
             self.peer.keep_history(false);
         }
-        let Hold::Held(limits) = &mut self.holding.hold else {
-            return;
-        };
-        let (now, has_leader) = (
-            out.host().mono(),
-            matches!(self.duty, Duty::Leading(_) | Duty::Learning(_)),
-        );
+        let Some(limits) = self.hold_limits() else { return };
         if out.host().room().disk == Shortage::Exhausted {
             return self.end_hold(out, Loss::DiskFull);
         }
         if !self.node.may_resume_clients() {
             return self.end_hold(out, Loss::TooMuchOutput);
         }
-        match limits.check(has_leader, now, self.faults) {
-            Check::Wait => {}
-            Check::TimeOver => self.end_hold(out, Loss::TimeOver),
-            Check::EachSession => {
-                let mut limits = *limits;
-                self.close_global_sessions(out, Loss::ShortSession, |timeout_ms| limits.lets_go(timeout_ms, now));
-                self.holding.hold = Hold::Held(limits);
-            }
+        if out.host().mono() >= limits.until {
+            self.end_hold(out, Loss::TimeOver);
         }
     }
 
-    /// Closes the connections whose timeouts `is_due` chooses. Local sessions stay: no other server can serve them.
-    fn close_global_sessions(&mut self, out: &mut O, why: Loss, mut is_due: impl FnMut(u64) -> bool) {
-        let is_closed = |session: &SessionHandle| !session.is_local() && is_due(session.timeout_ms());
-        for conn in out
-            .host()
-            .read(|_, outputs| self.node.close_sessions(why, is_closed, outputs))
-        {
-            self.disconnected(out, conn);
-        }
+    /// Closes all connections but those of local sessions, which no other server can serve.
+    fn close_global_sessions(&mut self, out: &mut O, why: Loss) {
+        let global = self.node.connections().filter(|(_, session)| !session.is_local());
+        let lost: Vec<_> = global.map(|(conn, _)| (conn, why)).collect();
+        self.lose_connections(out, &lost);
+    }
+
+    /// Returns whether a new tree would cost this server clients, or a tree that a mere cut of its log would preserve.
+    pub(super) fn wants_to_keep_tree(&self) -> bool {
+        self.node.has_clients() || self.holding.unapplied_until > Some(self.node.applied())
     }
 
     /// Applies the part of the log that was left unapplied for the held clients, but nothing after `end`.
@@ -160,10 +150,10 @@ impl<O: Outside> Member<O> {
             self.end_hold(out, self.obstacle_to_hold().unwrap_or(Loss::Moved));
         }
         if !has_all_moves {
-            self.close_global_sessions(out, self.obstacle_to_hold().unwrap_or(Loss::Moved), |_| true);
+            self.close_global_sessions(out, self.obstacle_to_hold().unwrap_or(Loss::Moved));
             // A Java server that still waits for the old leader would let it end the sessions, whether they have moved or not.
             let now = out.host().mono();
-            if !self.contact.as_ref().is_some_and(|contact| contact.has_left_early(now)) {
+            if !self.contact.as_ref().is_some_and(|contact| contact.patience.lasts(now)) {
                 self.node.forget_closes();
             }
         }

@@ -16,12 +16,15 @@ use crate::fault::Fault;
 use crate::links::Links;
 use crate::links::learners::Learner;
 use crate::outside::{Event, MemberRole, Outside};
+use crate::rules::early_election::{Cooldown, Patience};
 use crate::rules::handover::Pause;
 
 /// Leader state.
 #[derive(Debug, Default)]
 pub(super) struct Leading {
     pub(super) links: Links,
+    /// `None` while this leader may be replaced early.
+    pub(super) cooldown: Option<Cooldown>,
     /// Pending `sync` requests, oldest first. Each is waiting for a quorum to confirm that this server is still the
     /// leader.
     syncs: VecDeque<(SyncId, SyncFor)>,
@@ -154,11 +157,13 @@ impl<O: Outside> Member<O> {
                 .into_iter()
                 .fold(PROTOCOL_VERSION, |bits, offer| bits | offer as i32);
         }
+        let sync_ms = self.contact.as_ref().map_or(0, |contact| contact.times.sync_ms);
+        let patience = Patience::stated(info.patience_ms(), sync_ms, now);
         if let Some(links) = self.duty.links_mut() {
             links
                 .learners
                 .entry(id)
-                .or_insert_with(|| Learner::new(info, is_follower));
+                .or_insert_with(|| Learner::new(info, is_follower, patience));
         }
         if info.has(Capability::HoldsClients) {
             self.peer.prefer_truncation(id);

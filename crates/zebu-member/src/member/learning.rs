@@ -291,7 +291,7 @@ impl<O: Outside> Member<O> {
             LearnerEffect::Truncate(wanted) => {
                 out.note(Event::Truncating(wanted));
                 out.flush_links();
-                let last = self.reload(out, Some(wanted))?.last();
+                let last = self.truncate(out, wanted)?;
                 if let Some(config) = self.logged_config(out, last) {
                     self.follow_up(out, |peer, _, effects| peer.config_logged(config, effects));
                 }
@@ -341,7 +341,7 @@ impl<O: Outside> Member<O> {
     fn connect_to(&mut self, out: &mut O, leader: Sid) {
         self.end_search(out);
         self.connections += 1;
-        self.duty = Duty::Learning(Learning::new(self.connections));
+        self.take_up(out, Duty::Learning(Learning::new(self.connections)));
         let delay_ms = self.reconnect_delay_ms(out);
         let (members, timeout_ms, now) = (self.peer.members(), self.config.master_timeout_ms, out.host().mono());
         let routes = match self.config.observer_master_port.filter(|_| self.peer.is_observer()) {
@@ -386,10 +386,10 @@ impl<O: Outside> Member<O> {
                     if self.moves.is_complete() {
                         info.offer(Capability::HasAllMoves);
                     }
-                    if contact.has_left_early(out.host().mono()) {
-                        info.offer(Capability::LeftEarly);
+                    if let Some(left_ms) = contact.patience.left_ms(out.host().mono()) {
+                        info.state_patience(left_ms);
                     }
-                    if self.node.has_clients() {
+                    if self.wants_to_keep_tree() {
                         info.offer(Capability::HoldsClients);
                     }
                 }

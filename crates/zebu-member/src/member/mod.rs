@@ -3,6 +3,7 @@
 
 mod batches;
 mod contact;
+mod deadlines;
 mod duty;
 mod evictions;
 mod files;
@@ -225,6 +226,7 @@ impl<O: Outside> Member<O> {
     /// If a fatal error, such as a disk failure, forces the server to stop.
     pub fn begin(&mut self, out: &mut O) -> Result<(), Stopped> {
         out.note(Event::Role(MemberRole::Looking));
+        Self::publish_wait(out, Some(self.early_clients.until()));
         let last = self.node.applied();
         self.look(out, last, None)
     }
@@ -285,7 +287,7 @@ impl<O: Outside> Member<O> {
             (Some(one), Some(other)) => Some(one.min(other)),
             (one, other) => one.or(other),
         };
-        let duty = first(duty, self.holding.hold.deadline());
+        let duty = first(duty, self.hold_limits().map(|limits| limits.until));
         first(self.peer.deadline(), first(self.early_clients.deadline(), duty))
     }
 
@@ -667,7 +669,7 @@ impl<O: Outside> Member<O> {
             Effect::OpenQuorumPort => {
                 self.end_search(out);
                 self.apply_log(out, None)?;
-                self.duty = Duty::Leading(Leading::default());
+                self.take_up(out, Duty::Leading(Leading::default()));
                 out.note(Event::Elected);
                 out.open_port(LearnerPort::Quorum);
             }

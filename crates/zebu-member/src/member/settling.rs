@@ -59,12 +59,18 @@ impl<O: Outside> Member<O> {
         self.grace = Grace::default();
         self.evictions = Evictions::default();
         self.comparison = Comparison::default();
-
-        self.duty = Duty::Settling(Settling {
+        let settling = Settling {
             must_reload,
             not_before,
-        });
+        };
+        self.take_up(out, Duty::Settling(settling));
         Ok(())
+    }
+
+    /// Changes the duty, on which the limits of a hold depend.
+    pub(super) fn take_up(&mut self, out: &mut O, duty: Duty<O>) {
+        self.duty = duty;
+        self.publish_hold(out);
     }
 
     /// Starts the next election once all transactions in the log are durable.
@@ -88,14 +94,14 @@ impl<O: Outside> Member<O> {
         }
         let must_reload = settling.must_reload || self.has(Fault::ReadsAgain);
         if must_reload {
-            let recent = self.reload(out, None)?;
+            let recent = self.reload(out)?;
             return self.look(out, recent.last(), Some(recent));
         }
         let last = self.node.last_prepared();
         self.holding.unapplied_until = Some(last);
-        // The list of servers in the tree must match the log.
-        let has_clients = self.holding.hold.since().is_some() && self.node.has_clients();
-        if !has_clients || self.peer.members().is_changing() || self.has(Fault::AppliesLogEarly) {
+        // During a hold, the tree stays fit for any leader. But the list of servers in the tree must match the log.
+        let is_holding = self.holding.hold.since().is_some();
+        if !is_holding || self.peer.members().is_changing() || self.has(Fault::AppliesLogEarly) {
             self.apply_log(out, None)?;
         }
         self.look(out, last, None)
@@ -117,9 +123,8 @@ impl<O: Outside> Member<O> {
             .since()
             .map_or(now, |since| since.max(now))
             .plus(grace_ms);
-        self.duty = Duty::Looking(Looking {
-            read_only_at: self.config.read_only_mode.then_some(read_only_at),
-        });
+        let read_only_at = self.config.read_only_mode.then_some(read_only_at);
+        self.take_up(out, Duty::Looking(Looking { read_only_at }));
         let config = self.logged_config(out, last);
         self.ask_peer(out, |peer, now, effects| {
             if let Some(config) = config {
@@ -175,7 +180,7 @@ impl<O: Outside> Member<O> {
             self.serve(out, role, leader, |node, replica, now| {
                 node.begin_leading(replica, epoch, membership, now);
             });
-            self.outlast_old_leases(out.host().mono());
+            self.inherit_sessions(out);
         } else {
             self.serve(out, role, leader, |node, replica, now| {
                 node.begin_learning(replica, epoch, now)
@@ -204,6 +209,7 @@ impl<O: Outside> Member<O> {
             self.end_hold(out, Loss::NotServing);
         }
         self.watch_hold(out);
+        Self::publish_wait(out, None);
         let now = out.host().now();
         self.begin_leases(out, role);
         let version = Zxid(self.peer.members().committed().version.0);
@@ -232,10 +238,12 @@ impl<O: Outside> Member<O> {
     pub(super) fn stop_serving(&mut self, out: &mut O) {
         if self.role != MemberRole::Looking {
             self.early_clients.leader_lost(out.host().mono());
+            Self::publish_wait(out, Some(self.early_clients.until()));
         }
         let ended = core::mem::replace(&mut self.role, MemberRole::Looking);
         let now = out.host().mono();
-        let patience = (ended != MemberRole::Looking).then(|| self.end_contact(now));
+        let had_leader = !matches!(ended, MemberRole::Looking | MemberRole::ReadOnly);
+        let patience = had_leader.then(|| self.end_contact(now));
         let since = patience.filter(|_| self.obstacle_to_hold().is_none()).unwrap_or(now);
         if self.holding.hold.since().is_none() {
             out.host().change(|replica, _, _| replica.hold(since));

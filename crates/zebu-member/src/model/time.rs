@@ -19,7 +19,7 @@ use crate::fault::{Fault, Faults};
 use crate::rules::failure_detector::FailureDetector;
 use crate::rules::grace::Grace;
 use crate::rules::handshakes::Handshakes;
-use crate::rules::hold::{Check, Hold};
+use crate::rules::hold::Hold;
 use crate::rules::leases::{Confirmations, Confirmer, Reports};
 use crate::rules::times::ContactTimes;
 
@@ -277,7 +277,8 @@ impl World {
         let (server, now) = (&mut self.servers[s], self.now);
         (server.leading, server.link, server.handshake) = (None, None, None);
         if server.hold == Hold::None && server.conn.is_some() {
-            let silent_since = server.confirmations.late_since(now);
+            let lag_ms = server.confirmations.lag_ms();
+            let silent_since = server.confirmations.late_since(now).map(|at| at.plus(lag_ms));
             let patience = silent_since.and_then(|since| FailureDetector::new(times()).end_of_patience(since, now));
             server.hold.begin(patience.unwrap_or(now), HOLD_MS, SYNC_MS);
         }
@@ -455,7 +456,7 @@ impl World {
         }
     }
 
-    /// `Member::turn`. A server that holds clients knows the next leader as soon as there is one.
+    /// `Member::turn` and the watchdog. A server that holds clients knows the next leader as soon as there is one.
     fn watch(&mut self, s: usize) {
         let faults = Faults(match self.bug {
             Some(Bug::HoldsTooLong) => Some(Fault::HoldsTooLong),
@@ -464,10 +465,8 @@ impl World {
         });
         let has_leader = self.servers[self.leader].leading.is_some();
         let (server, now) = (&mut self.servers[s], self.now);
-        let (latest, backlog_ms) = (server.confirmations.latest(), server.confirmations.backlog_ms());
-        server
-            .conn
-            .take_if(|(lease, _)| !latest.keeps_connection(*lease, backlog_ms, now));
+        let latest = server.confirmations.latest();
+        server.conn.take_if(|(lease, _)| !latest.keeps_connection(*lease, now));
         if let Some(leading) = &mut server.leading
             && server.confirmations.late_since(now).is_none()
         {
@@ -477,11 +476,12 @@ impl World {
                 self.has_expired |= s == self.leader;
             }
         }
-        if let Hold::Held(limits) = &mut server.hold {
-            match limits.check(has_leader, now, faults) {
-                Check::Wait => {}
-                Check::EachSession => _ = server.conn.take_if(|(lease, _)| limits.lets_go(lease.timeout_ms, now)),
-                Check::TimeOver => (server.conn, server.hold) = (None, Hold::None),
+        if let Some(limits) = server.hold.limits(has_leader, faults) {
+            server
+                .conn
+                .take_if(|(lease, _)| limits.for_timeout(lease.timeout_ms) <= now);
+            if limits.until <= now {
+                server.hold = Hold::None;
             }
         }
     }

@@ -35,6 +35,11 @@ impl<C: Connection> EarlyClients<C> {
         self.until = now.plus(WAIT_MS_MAX);
     }
 
+    /// Returns the end of the waiting period.
+    pub(crate) const fn until(&self) -> Millis {
+        self.until
+    }
+
     /// Returns the time at which the waiting clients must be disconnected. `None` if no client is waiting.
     pub(crate) fn deadline(&self) -> Option<Millis> {
         (!self.waiting.is_empty()).then_some(self.until)

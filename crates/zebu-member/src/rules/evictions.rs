@@ -55,10 +55,7 @@ impl Evictions {
         let next_ping = now.plus(timeout_ms / 3);
         let unleased_ms = if by == Holder::OutOfReach { times.sync_ms } else { 0 };
         let until = self.holders.entry((session, by)).or_insert(now);
-        *until = expiry
-            .deadline(Some(next_ping))
-            .max(next_ping.plus(unleased_ms))
-            .max(*until);
+        *until = expiry.end_of_grace().max(next_ping.plus(unleased_ms)).max(*until);
     }
 
     pub(crate) fn is_out_of_reach(&self, session: SessionId, now: Millis) -> bool {

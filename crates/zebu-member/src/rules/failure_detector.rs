@@ -122,10 +122,12 @@ impl FailureDetector {
     }
 
     /// Returns until when a Java server would stay in a role that ends now, after a silence since `silent_since`. After a
-    /// short silence, the role has ended for another reason, and Java's would have ended too.
+    /// short silence, the role has ended for another reason, and Java's would have ended too. The other end of the link may
+    /// have given up first, and before this server's limit has grown.
     pub(crate) fn end_of_patience(&self, silent_since: Millis, now: Millis) -> Option<Millis> {
         let end = silent_since.plus(self.times.sync_ms);
-        (self.limit_ms > 0 && now.since(silent_since) > self.limit_ms / 2 && end > now).then_some(end)
+        let silence_ms = self.times.silence_ms;
+        (silence_ms > 0 && now.since(silent_since) > silence_ms / 2 && end > now).then_some(end)
     }
 
     pub(crate) const fn deadline(&self) -> Option<Millis> {
@@ -152,11 +154,11 @@ impl FailureDetector {
         self.due = at;
     }
 
-    /// Plans the check after the one at `now`. Checks are frequent while the leader is quiet, and from `first_lapse` on.
-    pub(crate) fn plan_check(&mut self, leader: &Pulse, first_lapse: Option<Millis>, now: Millis) {
+    /// Plans the check after the one at `now`. Checks are frequent while the leader is quiet.
+    pub(crate) fn plan_check(&mut self, leader: &Pulse, now: Millis) {
         let soon = now.plus(self.times.beat_ms.div_ceil(2));
         let quiet = leader.has_beats().then(|| leader.heard_at.plus(self.times.pause_ms()));
-        let trouble = [quiet, first_lapse].into_iter().flatten().map(|at| at.max(soon));
+        let trouble = quiet.map(|at| at.max(soon)).into_iter();
         let silence = self.end_of_silence(leader).filter(|end| *end > now);
         // Normally the next ping comes first, so this costs no wake-up.
         let routine = now.plus(2 * self.times.beat_ms);
@@ -219,7 +221,7 @@ mod tests {
             limit_ms: Some(2000),
             heard_at: Millis(0),
         };
-        detector.plan_check(&link, None, Millis(100));
+        detector.plan_check(&link, Millis(100));
         assert!(detector.is_silent(&link, now));
         detector.excuse_own_pause([&mut link].into_iter(), now);
         assert!(!detector.is_silent(&link, now));

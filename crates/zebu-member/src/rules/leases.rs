@@ -5,7 +5,7 @@
 
 use alloc::collections::VecDeque;
 
-use zebu_node::{Confirmation, LEASE_MS_MIN};
+use zebu_node::Confirmation;
 use zebu_proto::Millis;
 
 use super::least::Least;
@@ -24,10 +24,6 @@ pub(crate) struct Confirmations {
     latest: Confirmation,
     /// How old confirmations are when they arrive.
     lag: Least,
-    /// The confirmation at which `backlog_ms` was taken.
-    progress: Millis,
-    backlog_ms: u64,
-    beat_ms: u64,
     pause_ms: u64,
 }
 
@@ -36,9 +32,6 @@ impl Confirmations {
         Self {
             latest: Confirmation::Unused,
             lag: Least::new(times.beat_ms / 2),
-            progress: Millis(0),
-            backlog_ms: 0,
-            beat_ms: times.beat_ms,
             pause_ms: times.pause_ms(),
         }
     }
@@ -66,21 +59,12 @@ impl Confirmations {
             *latest = at;
             self.lag.add(now.since(at), now);
         }
-        // Under a leader without a quorum, confirmations still creep forward with the jitter of the link.
-        if is_newer && at.since(self.progress) >= self.beat_ms / 2 {
-            (self.progress, self.backlog_ms) = (at, self.lag.recent().saturating_sub(self.pause_ms));
-        }
         is_newer
     }
 
-    /// On a leader, this is the round trip to its quorum.
+    /// Returns how old confirmations usually are when they arrive. On a leader, this is the round trip to its quorum.
     pub(crate) fn lag_ms(&self) -> u64 {
         self.lag.value()
-    }
-
-    /// Returns by how much confirmations are usually later than on a healthy link. One stall does not count.
-    pub(crate) const fn backlog_ms(&self) -> u64 {
-        self.backlog_ms
     }
 
     /// Returns the confirmed time if the next confirmation is later than usual.
@@ -88,11 +72,6 @@ impl Confirmations {
         // The delays of long links vary more.
         self.at()
             .filter(|at| now.since(*at) > self.lag_ms() * 5 / 4 + self.pause_ms)
-    }
-
-    /// Returns the time before which no connection loses its lease.
-    pub(crate) fn first_lapse(&self) -> Option<Millis> {
-        self.latest.at().map(|at| at.plus(LEASE_MS_MIN + 1))
     }
 }
 

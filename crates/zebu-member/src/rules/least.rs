@@ -40,16 +40,7 @@ impl Least {
 
     /// Returns 0 until there are enough measurements.
     pub(super) fn value(&self) -> u64 {
-        self.of_latest(COUNT_MAX)
-    }
-
-    /// Like [`Least::value`], but follows a rise sooner.
-    pub(super) fn recent(&self) -> u64 {
-        self.of_latest(COUNT_MIN)
-    }
-
-    fn of_latest(&self, count: usize) -> u64 {
-        let least = self.values.iter().rev().take(count).min();
+        let least = self.values.iter().min();
         least.filter(|_| self.values.len() >= COUNT_MIN).copied().unwrap_or(0)
     }
 }

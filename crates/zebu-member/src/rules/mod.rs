@@ -5,6 +5,7 @@ pub(crate) mod digests;
 mod disk_time;
 pub(crate) mod drains;
 pub(crate) mod early_clients;
+pub(crate) mod early_election;
 pub(crate) mod evictions;
 pub(crate) mod failure_detector;
 pub(crate) mod grace;

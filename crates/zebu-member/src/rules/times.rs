@@ -36,6 +36,12 @@ impl ContactTimes {
         }
     }
 
+    /// Returns the interval at which the published deadlines of the connections must be read. A new one is further ahead.
+    #[must_use]
+    pub const fn watchdog_ms(&self) -> u64 {
+        self.beat_ms
+    }
+
     /// Returns the longest time between two beats that is no sign of trouble.
     pub(crate) const fn pause_ms(&self) -> u64 {
         3 * self.beat_ms

@@ -324,17 +324,17 @@ impl<C: Connection> Common<C> {
 
             // The client has moved to another server. Close this connection so that its remaining requests cannot take
             // effect after those sent to the other server. Source: `FinalRequestProcessor`, ZOOKEEPER-710.
-            PendingKind::Write(_) | PendingKind::Forwarded(_) if is_moved(&record.txn) => {
+            PendingKind::Write(..) | PendingKind::Forwarded(_) if is_moved(&record.txn) => {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
             PendingKind::Forwarded(write)
-                if client.is_resumed && is_for_late_write(&record.txn, queued.op, &write.body) =>
+                if client.is_resumed && is_for_late_write(&record.txn, queued.op, &write.copy.body) =>
             {
                 client.has_moved = true;
                 outputs.close(&client.conn, Close::Now);
             }
-            PendingKind::Write(requested) => reply(&client.conn, &requested),
+            PendingKind::Write(requested, _) => reply(&client.conn, &requested),
             PendingKind::Forwarded(write) => reply(&client.conn, &write.requested),
             PendingKind::Read { .. }
             | PendingKind::Sync { .. }
@@ -407,7 +407,7 @@ impl<C: Connection> Common<C> {
                     continue;
                 }
                 PendingKind::Dropped
-                | PendingKind::Write(_)
+                | PendingKind::Write(..)
                 | PendingKind::Forwarded(_)
                 | PendingKind::Unconfirmed
                 | PendingKind::Connect { .. } => {}

@@ -10,6 +10,7 @@ use zebu_proto::{SessionId, Xid, Zxid};
 use zebu_tree::Pending;
 
 use super::closing::Endings;
+use super::copies::Copier;
 use super::local::RecentlyEndedSessions;
 use super::reconfig::{Membership, ReconfigRefusal};
 use super::requests::Requester;
@@ -61,6 +62,7 @@ pub(super) struct Leading {
     pub(super) refusal: Option<ReconfigRefusal>,
     /// Number of sync requests from this server's own clients since the last call to `Node::take_new_syncs`.
     pub(super) new_syncs: usize,
+    pub(super) copier: Copier,
 }
 
 impl Leading {
@@ -75,6 +77,7 @@ impl Leading {
             reconfig: None,
             refusal: None,
             new_syncs: 0,
+            copier: Copier::default(),
         }
     }
 }

@@ -7,11 +7,11 @@ use zebu_proto::txn::TxnRecord;
 use zebu_proto::{SessionId, Zxid};
 use zebu_tree::Tree;
 
-use super::Node;
 use super::digests::{Digests, digests_from};
 use super::learn::AppendError;
 use super::requests::Requester;
 use super::sessions_in_flight::SessionsInFlight;
+use super::{Node, NodeRole};
 use crate::connection::Connection;
 use crate::host::{Host, Stopped};
 use crate::log_batch::{KEPT_BYTES_MAX, LogBatch};
@@ -83,10 +83,15 @@ impl History {
         self.digests.from = digests_from(is_fuzzy || replayed.is_fuzzy);
         self.digests.divergences += replayed.divergences;
         self.digests.last_divergence = replayed.first.or(self.digests.last_divergence);
+        self.is_from_disk = false;
+        self.end_with(last);
+    }
+
+    /// Drops all transactions in flight. The tree ends with `last`.
+    fn end_with(&mut self, last: Zxid) {
         self.in_flight.clear();
         self.sessions_in_flight.clear();
         self.log.clear();
-        self.is_from_disk = false;
         self.last_prepared = last;
         self.committed = last;
         self.applied = last;
@@ -190,6 +195,25 @@ impl<C: Connection> Node<C> {
             batch.push(record);
         }
         batch
+    }
+
+    /// Returns whether the tree is the result of the transactions up to `last`, and of no later one. A fuzzy tree may show
+    /// changes beyond its last zxid.
+    #[must_use]
+    pub fn tree_ends_with(&self, last: Zxid) -> bool {
+        let history = &self.common.history;
+        history.applied == last && history.digests.counts(last)
+    }
+
+    /// Drops the transactions that are not applied, because they have been cut off the log.
+    ///
+    /// # Panics
+    /// If this server has a role, or is writing its log.
+    pub fn drop_unapplied(&mut self) {
+        assert!(self.role() == NodeRole::Looking, "a role needs its transactions");
+        assert!(!self.is_logging(), "nothing is logged while the log is cut");
+        let history = &mut self.common.history;
+        history.end_with(history.applied);
     }
 
     /// Returns whether any transaction is not durable yet.

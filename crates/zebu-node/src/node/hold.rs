@@ -30,6 +30,8 @@ pub enum HoldFault {
     RepeatsProposed,
     /// A connection that was offered Keeper's writes continues under a leader that lacks them.
     KeepsKeeperOffer,
+    /// A leader keeps no copy of its own clients' writes, and so cannot repeat them.
+    ForgetsOwnWrites,
 }
 
 /// What a server knows about the leader under which its held clients continue. That leader's history must show every move
@@ -245,7 +247,7 @@ impl<C: Connection> Common<C> {
         let writes = client.queue.iter().filter(|queued| queued.kind.needs_transaction());
         let is_stuck = |kind: &PendingKind| match kind {
             PendingKind::Forwarded(_) => !may_repeat,
-            // A leader keeps no copy of the writes of its own clients.
+            PendingKind::Write(_, copy) => copy.is_none(),
             _ => true,
         };
         let mut lost = writes.skip(proposed);

@@ -12,15 +12,15 @@ use zebu_proto::client::Request;
 use zebu_proto::jute::{DecodeError, Write as _};
 use zebu_proto::quorum::LearnerMessage;
 use zebu_proto::txn::TxnRecord;
-use zebu_proto::{Id, Millis, OpCode, SessionId, Xid, Zxid};
+use zebu_proto::{Millis, OpCode, SessionId, Xid, Zxid};
 
 use super::activity::Activity;
 use super::clients::{Client, Clients};
+use super::copies::Copier;
 use super::forwarded::safe_body;
 use super::reply::RequestedOps;
 use super::requests::{Forwarded, PendingKind, Requester, SessionRequest, answers};
 use super::{Duty, LearnerKey, Node, Owner, PendingConnect};
-use crate::arena::Arena;
 use crate::connection::{Close, Connection, Outputs};
 use crate::read::Replica;
 
@@ -28,11 +28,7 @@ use crate::read::Replica;
 pub(super) struct Learning {
     /// Messages to send to the leader, in order.
     forwards: Vec<LearnerMessage<Bytes>>,
-    /// Memory for the bodies of forwarded requests.
-    bodies: Arena,
-    /// The client identities sent with the last forwarded request. Cached to save an allocation, because the next
-    /// request usually has the same identities.
-    last_ids: Arc<[Id]>,
+    copier: Copier,
     /// For each session, the xid and opcode of every forwarded write that is still in flight from a closed connection.
     /// The leader preserves request order, so these writes complete before any that this server forwards for the
     /// session later.
@@ -51,8 +47,7 @@ impl Learning {
     pub(super) fn new(now: Millis) -> Self {
         Self {
             forwards: Vec::new(),
-            bodies: Arena::default(),
-            last_ids: Arc::default(),
+            copier: Copier::default(),
             left_behind: BTreeMap::new(),
 
             owners: BTreeMap::new(),
@@ -89,20 +84,16 @@ impl Learning {
 
     /// Forwards a client's request to the leader.
     pub(super) fn forward(&mut self, request: &SessionRequest<'_>, body: &[u8]) -> Forwarded {
-        if *self.last_ids != *request.ids {
-            self.last_ids = request.ids.into();
-        }
-        let (ids, body) = (self.last_ids.clone(), self.bodies.copy(body));
+        let copy = self.copier.copy(request.ids, body);
         self.forwards.push(LearnerMessage::Request {
             session: request.session,
             cxid: request.xid,
             op: request.op,
-            body: body.clone(),
-            authinfo: Some(ids.clone()),
+            body: copy.body.clone(),
+            authinfo: Some(copy.ids.clone()),
         });
         Forwarded {
-            ids,
-            body,
+            copy,
             requested: RequestedOps::default(),
         }
     }

@@ -1,7 +1,6 @@
 //! Ends connections before their sessions can expire on other servers, and keeps the sessions of a learner that is cut off.
 
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 
 use zebu_proto::{Millis, SessionId};
 
@@ -9,34 +8,27 @@ use super::hold_report::Loss;
 use super::{LearnerKey, Node, Now, Owner};
 use crate::connection::{Close, ConnId, Connection, Outputs};
 use crate::expiry::Expiry;
-use crate::read::Replica;
 use crate::session::SessionHandle;
 
 impl<C: Connection> Node<C> {
-    /// Closes the connections whose lease has ended, and returns them.
-    pub fn close_lapsed(&mut self, replica: &Replica, now: Millis, outputs: &mut impl Outputs<C>) -> Vec<ConnId> {
-        self.close_sessions(Loss::Lease, |session| !replica.leases().cover(session, now), outputs)
+    /// Returns the connections with a session, each with the session's handle.
+    pub fn connections(&self) -> impl Iterator<Item = (ConnId, &SessionHandle)> {
+        let clients = &self.common.clients;
+        let conns = clients.all().map(|client| &client.conn);
+        conns.filter_map(|conn| Some((conn.id(), &**clients.handle(conn.session())?)))
     }
 
-    /// Closes the connections of the sessions that `is_closed` chooses, and returns them.
-    pub fn close_sessions(
-        &mut self,
-        why: Loss,
-        mut is_closed: impl FnMut(&SessionHandle) -> bool,
-        outputs: &mut impl Outputs<C>,
-    ) -> Vec<ConnId> {
+    /// Closes a connection, and counts it for the report of the hold. Returns `false` if it has ended before.
+    pub fn close_for(&mut self, why: Loss, conn: ConnId, outputs: &mut impl Outputs<C>) -> bool {
         let clients = &self.common.clients;
-        let mut closed = Vec::new();
-        for conn in clients.all().map(|client| &client.conn) {
-            if clients.handle(conn.session()).is_some_and(|handle| is_closed(handle)) {
-                outputs.close(conn, Close::Now);
-                closed.push(conn.id());
-            }
-        }
+        let Some(client) = clients.key(conn).and_then(|key| clients.get(key)) else {
+            return false;
+        };
+        outputs.close(&client.conn, Close::Now);
         if self.withheld.is_some() {
-            self.common.hold.report.lose(why, closed.len());
+            self.common.hold.report.lose(why, 1);
         }
-        closed
+        true
     }
 
     /// Returns whether any client is connected.
@@ -71,10 +63,12 @@ impl<C: Connection> Node<C> {
         self.common.clients.sessions.prolong_all(rule);
     }
 
-    /// Starts all timeouts on a new leader, and keeps the sessions at least until `until`.
-    pub fn outlast_old_leases(&mut self, until: Millis, now: Millis) {
-        self.prolong_sessions(|expiry| expiry.restarted(now).kept_until(until));
+    /// Starts all timeouts on a new leader at `start`, which may be later than `now`.
+    pub fn start_timeouts(&mut self, start: Millis, now: Millis) {
+        self.prolong_sessions(|expiry| expiry.restarted(now));
+        // No earlier leader can confirm a lease from now on.
         self.common.clients.sessions.inherit_leases();
+        self.prolong_sessions(|expiry| expiry.restarted(start));
     }
 
     /// Renews the leases of the held connections for a new leader, which has started all timeouts after `at`.

@@ -45,6 +45,7 @@ mod closing;
 mod commit;
 pub(crate) mod confirming;
 mod connect;
+mod copies;
 mod deciding;
 mod digests;
 pub(crate) mod eviction;

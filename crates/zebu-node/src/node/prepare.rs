@@ -8,6 +8,7 @@ use zebu_tree::{DecodedWrite, RequestContext};
 
 use super::deciding::Deciding;
 use super::history::History;
+use super::hold::HoldFault;
 use super::local::makes_ephemeral;
 use super::reconfig::Change;
 use super::refusal::Refusal;
@@ -40,8 +41,12 @@ impl Deciding {
             // An error transaction would overtake the closeSession transaction, which is not prepared yet.
             return PendingKind::Refused(ErrorCode::SessionExpired);
         }
+        // Only a server that records moves holds its clients.
+        let may_repeat = common.records_moves && !common.has(HoldFault::ForgetsOwnWrites);
+        let leading = self.leading.as_mut().filter(|_| may_repeat);
+        let copy = leading.map(|leading| leading.copier.copy(asked.request.ids, asked.request.body));
         match self.decide(common, replica, Some(requester), asked, now) {
-            Ok(requested) => PendingKind::Write(requested),
+            Ok(requested) => PendingKind::Write(requested, copy),
             Err(error) => PendingKind::Refused(error),
         }
     }

@@ -5,8 +5,8 @@ use alloc::sync::Arc;
 use zebu_proto::Zxid;
 
 use super::clients::Key;
+use super::copies::RequestCopy;
 use super::hold::{HoldFault, NextLeader};
-
 use super::requests::{Forwarded, PendingKind, Requester, SessionRequest};
 use super::{Node, Now};
 use crate::connection::Connection;
@@ -51,9 +51,11 @@ impl<C: Connection> Node<C> {
             };
             queued.kind = match core::mem::replace(&mut queued.kind, PendingKind::Dropped) {
                 kind if is_cut_off && kind.is_request() => PendingKind::Dropped,
-                PendingKind::Forwarded(write) if !self.common.has(HoldFault::KeepsUncertain) => {
+                PendingKind::Forwarded(Forwarded { copy, .. }) | PendingKind::Write(_, Some(copy))
+                    if !self.common.has(HoldFault::KeepsUncertain) =>
+                {
                     self.common.hold.report.repeated_writes += 1;
-                    let Forwarded { ids, body, .. } = &write;
+                    let RequestCopy { ids, body } = &copy;
                     let request = SessionRequest { ids, body, ..request };
                     self.admit_request(replica, requester, ids, &request, None, now)
                 }

@@ -4,7 +4,6 @@ use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use bytes::Bytes;
 use zebu_proto::client::keeper::is_announcement;
 use zebu_proto::client::{Request, RequestBatch, RequestFrame};
 use zebu_proto::quorum::CloseUnlessMoved;
@@ -13,6 +12,7 @@ use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, Xid, Zxid};
 use zebu_tree::DecodedWrite;
 
 use super::clients::{Key, Syncer};
+use super::copies::RequestCopy;
 use super::prepare::Asked;
 use super::refusal::Refusal;
 use super::reply::RequestedOps;
@@ -137,15 +137,15 @@ impl Queued {
 
 /// A write as it was sent to the leader. It is kept in case it has to be sent to the next one.
 pub(super) struct Forwarded {
-    pub(super) ids: Arc<[Id]>,
-    pub(super) body: Bytes,
+    pub(super) copy: RequestCopy,
     pub(super) requested: RequestedOps,
 }
 
 /// The kind of a queued request. This determines when the request can be answered, and with which reply.
 pub(super) enum PendingKind {
-    /// This server has made a transaction of the request, which waits until that transaction is applied.
-    Write(RequestedOps),
+    /// This server has made a transaction of the request, which waits until that transaction is applied. A leader that
+    /// would hold its clients keeps a copy, because the transaction may be lost with the leadership.
+    Write(RequestedOps, Option<RequestCopy>),
     /// The request waits until the leader's transaction for it is applied.
     Forwarded(Forwarded),
     /// A read request. It runs once the earlier writes on its connection have been applied.
@@ -190,7 +190,7 @@ impl PendingKind {
         match self {
             Self::Read { .. } | Self::Refused(_) | Self::CutOff | Self::CloseLocal | Self::Dropped => true,
             Self::Sync { due, .. } | Self::EarlierWrites { due } => due.is_some_and(|due| due <= applied),
-            Self::Write(_) | Self::Forwarded(_) | Self::Connect { .. } | Self::Unconfirmed => false,
+            Self::Write(..) | Self::Forwarded(_) | Self::Connect { .. } | Self::Unconfirmed => false,
         }
     }
 
@@ -204,7 +204,7 @@ impl PendingKind {
 
     /// Returns whether the request produces a transaction and must wait for it.
     pub(super) const fn needs_transaction(&self) -> bool {
-        matches!(self, Self::Write(_) | Self::Forwarded(_) | Self::Connect { .. })
+        matches!(self, Self::Write(..) | Self::Forwarded(_) | Self::Connect { .. })
     }
 
     /// Returns whether the request waits for a transaction, or for the confirmation of a sync.
@@ -452,7 +452,7 @@ impl<C: Connection> Node<C> {
             // A learner counts pending writes as abandoned right away, because it will be unable to match their
             // transactions to the closed connection later. A leader or standalone server counts them when it applies
             // them.
-            PendingKind::Write(_) => !is_deciding,
+            PendingKind::Write(..) => !is_deciding,
             kind => kind.is_request(),
         };
         let unanswered = client.queue.iter().filter(|queued| counts(&queued.kind));

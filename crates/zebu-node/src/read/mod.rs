@@ -17,6 +17,7 @@ use zebu_tree::{LONG_LIST, Listing, NodeView, Tree, access};
 use self::keeper::Keeper;
 use crate::auth;
 use crate::connection::Connection;
+use crate::deadlines::Deadlines;
 use crate::lease::Leases;
 use crate::output::Rope;
 use crate::room::MemoryShares;
@@ -34,7 +35,7 @@ pub struct Replica {
     pub(crate) held_reads_until: Millis,
     /// The first zxid of the current epoch if this server is the leader, and 0 otherwise.
     led_from: AtomicI64,
-    leases: Arc<Leases>,
+    deadlines: Arc<Deadlines>,
     /// Bounds the watches that readers add.
     memory: MemoryShares,
     keeper: Keeper,
@@ -111,7 +112,7 @@ impl Replica {
             is_serving: true,
             held_reads_until: Millis(0),
             led_from: AtomicI64::new(0),
-            leases: Arc::new(Leases::new()),
+            deadlines: Arc::new(Deadlines::new()),
             memory: MemoryShares::UNLIMITED,
             keeper: Keeper::off(),
         }
@@ -119,8 +120,14 @@ impl Replica {
 
     /// Returns what decides whether a session may still be answered.
     #[must_use]
-    pub const fn leases(&self) -> &Arc<Leases> {
-        &self.leases
+    pub fn leases(&self) -> &Leases {
+        self.deadlines.leases()
+    }
+
+    /// Returns when connections are closed. A thread that keeps a clone needs no access to the replica.
+    #[must_use]
+    pub const fn deadlines(&self) -> &Arc<Deadlines> {
+        &self.deadlines
     }
 
     /// Limits the memory for watches. At the limit, a read that would add a watch fails with `NotReadOnly`.

@@ -2,7 +2,7 @@
 //!
 //! | Where | What |
 //! |---|---|
-//! | a learner's id and protocol version | [`BACKUP_SIDS`]; [`Capability`], [`LearnerInfo::record_limit`] |
+//! | a learner's id and protocol version | [`BACKUP_SIDS`]; [`Capability`], [`LearnerInfo::record_limit`], [`LearnerInfo::patience_ms`] |
 //! | a PING with a negative zxid, which no transaction has | [`Signal`], [`TreeReport`], [`Eviction`] |
 //! | after the last field of FOLLOWERINFO or OBSERVERINFO, LEADERINFO, REVALIDATE | [`Introduction`], [`Testimony`], [`Resumption`] |
 //! | after the last field of a REVALIDATE that nobody has asked for | [`LeaderMessage::Ending`](super::LeaderMessage::Ending) |
@@ -34,7 +34,7 @@ pub enum Capability {
     FollowsCurrentRules = 0x0040,
     /// The learner offers to ask before it is drained: [`Signal::Drain`].
     AsksToDrain = 0x0080,
-    /// The learner has left a silent leader, for which a Java server would still be waiting.
+    /// The learner has left a silent leader before a Java server would have: [`LearnerInfo::patience_ms`].
     LeftEarly = 0x0100,
     /// It offers to compare trees: [`Signal::Tree`].
     ComparesTrees = 0x0200,
@@ -52,8 +52,30 @@ pub enum Capability {
 
 /// The bits of the protocol version that state the longest record. 1 stands for the common limit, and each step doubles it.
 const LIMIT_BITS: i32 = 0xf;
+/// The bits of the protocol version that state a learner's patience, in steps of [`PATIENCE_STEP_MS`]. 0 states nothing.
+const PATIENCE_BITS: i32 = 0x3fff << PATIENCE_SHIFT;
+const PATIENCE_SHIFT: u32 = 17;
+const PATIENCE_STEP_MS: u64 = 100;
 
 impl LearnerInfo {
+    /// States that the learner has left a silent leader early, and that a Java server would wait for `ms` more. Rounds up.
+    pub fn state_patience(&mut self, ms: u64) {
+        self.offer(Capability::LeftEarly);
+        let steps = i32::try_from(ms / PATIENCE_STEP_MS + 1).ok();
+        let steps = steps.filter(|steps| *steps <= PATIENCE_BITS >> PATIENCE_SHIFT);
+        self.protocol_version |= steps.unwrap_or(0) << PATIENCE_SHIFT;
+    }
+
+    /// Returns for how long a Java server would still wait for the leader that this learner has left early, or `None` if it
+    /// has not. Earlier builds state no time, which gives `u64::MAX`.
+    pub fn patience_ms(&self) -> Option<u64> {
+        let steps = (self.protocol_version & PATIENCE_BITS).cast_unsigned() >> PATIENCE_SHIFT;
+        self.has(Capability::LeftEarly).then_some(match steps {
+            0 => u64::MAX,
+            steps => u64::from(steps) * PATIENCE_STEP_MS,
+        })
+    }
+
     /// States the longest record that a learner with this `jute.maxbuffer` accepts. Rounds down. The result still covers
     /// the transactions of a leader with the same setting, which have at most half of the limit.
     pub fn state_record_limit(&mut self, frame_bytes_max: usize) {

@@ -454,7 +454,7 @@ impl<'a> Turn<'a> {
         if !held.replica.is_serving() && !held.replica.answers_held_reads(self.now) {
             return Err(Flow::Wait);
         }
-        // The node thread closes such connections too, but it may be held up, or not have run yet after a pause.
+        // The watchdog closes such connections too, but it may not have run yet after a pause.
         if !held.replica.leases().cover(self.handle, self.now) {
             drop(held);
             tracing::info!(target: LOG_TARGET, peer = %self.conn.peer, session = %self.session, "connection closed: its session could soon expire elsewhere, because no leader with a quorum has confirmed it");

@@ -44,6 +44,7 @@ pub(crate) struct Outbox {
     written: AtomicU64,
     /// See [`Outbox::retry_blocked_write`].
     may_retry: AtomicBool,
+    has_hung_up: AtomicBool,
     pub(crate) denials: Denials,
 }
 
@@ -253,6 +254,7 @@ impl Outbox {
             writes_shared: AtomicBool::new(false),
             written: AtomicU64::new(0),
             may_retry: AtomicBool::new(false),
+            has_hung_up: AtomicBool::new(false),
             denials: Denials::default(),
         }
     }
@@ -552,6 +554,19 @@ impl Outbox {
             // A broken connection needs no reset.
             let _ = SockRef::from(socket.as_ref()).set_linger(Some(std::time::Duration::ZERO));
         }
+    }
+
+    /// Shows the client at once that its connection has ended, without the queued output. Any thread may call this.
+    pub(crate) fn hang_up(&self) {
+        self.has_hung_up.store(true, Ordering::Relaxed);
+        if let Some(socket) = &*self.socket.read() {
+            // A broken connection needs no shutdown.
+            let _ = SockRef::from(socket.as_ref()).shutdown(std::net::Shutdown::Write);
+        }
+    }
+
+    pub(crate) fn has_hung_up(&self) -> bool {
+        self.has_hung_up.load(Ordering::Relaxed)
     }
 
     /// Shuts down the write half of the socket.

@@ -12,6 +12,7 @@ use zebu_zab::LearnerId;
 
 use super::learners::SyncKind;
 use super::outside::{ServerOutside, try_to_save_identity};
+use super::watchdog::Watchdog;
 use crate::base::exit::{ExitCode, Fatal};
 use crate::node::host::ServerHost;
 use crate::node::node_thread::Driver;
@@ -28,6 +29,7 @@ const LOG_TARGET: &str = "zebu_server::ensemble::driver";
 pub(crate) struct EnsembleDriver {
     pub(super) member: Member<ServerOutside>,
     pub(super) outside: ServerOutside,
+    pub(super) _watchdog: Watchdog,
 }
 
 impl Driver for EnsembleDriver {
@@ -188,6 +190,7 @@ impl EnsembleDriver {
                 member.learner_lost(out, id)?;
                 publish(member, out);
             }
+            PeerEvent::Overdue(lost) => member.lose_connections(out, &lost),
             PeerEvent::DiskProbed => member.disk_probed(out.host.shared.clock.mono()),
             PeerEvent::LogRead { id, part } => member.log_read(out, id, part)?,
             PeerEvent::LeaderConnected { connection, sid, link } => {

@@ -103,6 +103,9 @@ impl Journal {
             } => {
                 tracing::warn!(target: LOG_TARGET, connections, unconfirmed_ms, "closed connections whose sessions could soon expire elsewhere: no leader with a quorum has confirmed them; check the network and the load of the servers");
             }
+            Event::Cooldown { ms } => {
+                tracing::info!(target: LOG_TARGET, for_ms = ms, "this leader came from an early election, and allows no other until dead sessions have expired; meanwhile only syncLimit applies");
+            }
             Event::HoldEnded(report) => log_hold(shared, report),
             Event::Evicting(session) => {
                 tracing::info!(target: LOG_TARGET, %session, "ending a session for an operator, once no server serves it");

@@ -25,5 +25,6 @@ mod set_aside;
 mod stalled_tests;
 mod start;
 mod unserved;
+mod watchdog;
 
 pub(crate) use self::start::{own_data, start};

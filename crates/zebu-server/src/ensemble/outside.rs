@@ -244,6 +244,14 @@ impl Outside for ServerOutside {
         self.host.snapshots.restart(self.host.applied_count, log_bytes);
     }
 
+    fn cut_tail(&mut self, last: Zxid) -> Result<bool, Stopped> {
+        match self.shared().storage.store.cut_tail(last) {
+            // The reload that follows finds the damage too.
+            Err(error) if error.damaged_file().is_some() => Ok(false),
+            result => result.map_err(|error| self.stopped(&error)),
+        }
+    }
+
     fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped> {
         match self.shared().storage.store.truncate_log_with(last, replaced(old)) {
             Ok(_) | Err(StoreError::TruncateImpossible { .. }) => Ok(()),
@@ -254,6 +262,7 @@ impl Outside for ServerOutside {
     }
 
     fn reload(&mut self) -> Result<(RecentHistory, Option<Remains>), Stopped> {
+        tracing::info!(target: LOG_TARGET, "reading the tree from disk again");
         let _loading = activity::during(Activity::LoadData);
         let settings = self.shared().replica.read().tree().settings().clone();
         let bounds = recovery::bounds(&self.shared().config, self.shared().memory.shares.get());

@@ -143,6 +143,19 @@ fn close_behind_a_waiting_read_is_carried_out_when_the_server_ends_the_connectio
     voters.stop();
 }
 
+/// The client sends nothing, so no thread looks at its lease for a request's sake.
+#[test]
+fn connection_ends_with_its_lease_while_the_node_thread_and_the_tree_are_blocked() {
+    let voters = Voters::start_with(2, |config| config.ensemble.sync_limit_ticks = NonZeroU32::new(6000));
+    let follower = &voters.servers[1 - voters.leader()];
+    let mut client = Session::new(follower.client_address(), 2000);
+    let blocks = (stall(follower), follower.shared.replica.write());
+    let end = client.receive_within(Duration::from_mins(1));
+    assert!(end.is_err(), "the connection is still open");
+    drop(blocks);
+    voters.stop();
+}
+
 #[test]
 fn large_writes_wait_for_the_window_while_a_small_one_passes() {
     let voters = Voters::start_with(2, |config| config.ensemble.sync_limit_ticks = NonZeroU32::new(6000));

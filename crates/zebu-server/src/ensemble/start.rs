@@ -21,6 +21,7 @@ use super::election_port::{ElectionPort, ElectionPortConfig};
 use super::journal::Journal;
 use super::membership::{ClientPort, election_addresses};
 use super::outside::{Links, ServerOutside};
+use super::watchdog::Watchdog;
 use super::{oracle, repair, set_aside};
 use crate::base::activity::{self, Activity};
 use crate::base::random::random_seed;
@@ -145,6 +146,8 @@ pub(crate) fn start(
     if let Some(path) = &config.ensemble.oracle_path {
         oracle::follow(&runtime, &shared, path);
     }
+    let times = contact_times(config);
+    let _watchdog = Watchdog::start(&shared, times.watchdog_ms())?;
     let now = host.now().mono;
     let mut outside = ServerOutside {
         host,
@@ -163,8 +166,12 @@ pub(crate) fn start(
         runtime,
     };
     let mut member = Member::new(member_config(config, memory), node, peer, &mut outside);
-    member.keep_contact(contact_times(config));
-    Ok(EnsembleDriver { member, outside })
+    member.keep_contact(times);
+    Ok(EnsembleDriver {
+        member,
+        outside,
+        _watchdog,
+    })
 }
 
 fn peer(config: &Config, members: Members, data: OwnData) -> Peer {

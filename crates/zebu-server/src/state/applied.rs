@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::RwLock;
-use zebu_node::{Leases, Replica};
+use zebu_node::{Deadlines, Replica};
 use zebu_tree::Tree;
 
 /// This server's copy of the data, protected by a lock. It reflects every transaction applied so far. A generation
@@ -13,14 +13,14 @@ use zebu_tree::Tree;
 pub(crate) struct Applied {
     replica: RwLock<Replica>,
     tree_generation: AtomicU64,
-    /// The replica's leases, for use without its lock.
-    pub(crate) leases: Arc<Leases>,
+    /// The replica's deadlines and leases, for use without its lock.
+    pub(crate) deadlines: Arc<Deadlines>,
 }
 
 impl Applied {
     pub(crate) fn new(replica: Replica) -> Self {
         Self {
-            leases: replica.leases().clone(),
+            deadlines: replica.deadlines().clone(),
             replica: RwLock::new(replica),
             tree_generation: AtomicU64::new(0),
         }

@@ -70,6 +70,8 @@ pub(crate) struct Conditions {
     pub(crate) epoch_ms: u64,
     /// The longest time that applying a transaction takes, in milliseconds.
     pub(crate) work_ms_max: u64,
+    /// The longest time that reading the tree takes, in milliseconds.
+    pub(crate) load_ms_max: u64,
     /// Whether the disk has enough free space for the server to accept client writes. `false` means that the disk is
     /// nearly full, not completely full, so writing to the log still succeeds.
     pub(crate) has_room: bool,

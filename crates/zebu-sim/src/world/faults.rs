@@ -42,7 +42,14 @@ pub(crate) enum FaultKind {
     StallThenKill,
     /// The links of the leader stall, and then the leader and another server crash together.
     DoubleCrash,
+    /// The log of a server is not written for a while.
     StalledDisk,
+    /// No write of a server completes for a while, so its node thread blocks in the next election.
+    HangingDisk,
+    /// A disk hangs, and then the leader freezes.
+    HangThenFreeze,
+    /// The node thread of a server blocks, while its other threads run.
+    BlockedNode,
     /// A server lacks disk space or memory.
     Shortage,
     Impairment,
@@ -52,7 +59,7 @@ pub(crate) enum FaultKind {
 
 impl FaultKind {
     /// The kinds from which the swarm draws. Faults that test the timers of sessions are listed more often.
-    pub(crate) const ALL: [Self; 30] = [
+    pub(crate) const ALL: [Self; 34] = [
         Self::Crash,
         Self::Outage,
         Self::CrashInWrite,
@@ -81,6 +88,10 @@ impl FaultKind {
         Self::StallThenKill,
         Self::DoubleCrash,
         Self::StalledDisk,
+        Self::HangingDisk,
+        Self::HangThenFreeze,
+        Self::HangThenFreeze,
+        Self::BlockedNode,
         Self::Shortage,
         Self::Impairment,
     ];
@@ -234,6 +245,20 @@ impl World {
             FaultKind::StalledDisk => {
                 let until = self.now + self.draw_stall_ms();
                 self.servers[one].stalled_until = until.max(self.servers[one].stalled_until);
+            }
+            FaultKind::HangingDisk => {
+                let ms = self.draw_duration_ms() + self.draw_duration_ms();
+                self.stalls_end = self.stalls_end.max(self.now + ms);
+                self.impair(one, Impairment::HangingDisk, ms);
+            }
+            FaultKind::HangThenFreeze => {
+                let ms = self.random.below(500);
+                self.at(ms, Event::Strike(FaultKind::LeaderFreeze, one));
+                return self.strike(FaultKind::HangingDisk, one, other);
+            }
+            FaultKind::BlockedNode => {
+                let ms = self.draw_duration_ms() + self.draw_duration_ms();
+                self.block_node_thread(one, ms);
             }
             FaultKind::Shortage => {
                 let ms = self.draw_duration_ms();

@@ -20,6 +20,9 @@ pub(crate) enum Habit {
     Polls,
     /// Like `Polls`, but does nothing else, except for one change of its timeout. No write holds up its reads.
     Holds,
+    /// Acts like a recipe on the Java client: takes the lock when it is free, and then only pings. After a silence of two
+    /// thirds of its timeout, it tries the other servers in turn.
+    Latches,
     /// Sends no ordinary requests.
     Idles,
     /// Vanishes without a FIN. A new client takes its place.
@@ -38,11 +41,13 @@ pub(crate) enum Habit {
 
 impl Habit {
     /// Holding is listed twice, because a second holder is the rarest thing to see.
-    pub(crate) const ALL: [Self; 11] = [
+    pub(crate) const ALL: [Self; 13] = [
         Self::Wanders,
         Self::Polls,
         Self::Holds,
         Self::Holds,
+        Self::Latches,
+        Self::Latches,
         Self::Idles,
         Self::Dies,
         Self::Dozes,
@@ -57,11 +62,13 @@ impl World {
     pub(super) fn draw_habits(&mut self, number: usize, mix: Mix) {
         let mut habits = mix.habits.of(&Habit::ALL);
         habits.retain(|_| !self.random.once_in(3));
-        if habits.contains(&Habit::Holds) && !self.random.once_in(3) {
+        if habits.contains(&Habit::Latches) && self.random.once_in(2) {
+            habits = vec![Habit::Latches];
+        } else if habits.contains(&Habit::Holds) && !self.random.once_in(3) {
             habits = vec![Habit::Holds];
             habits.extend(self.random.once_in(2).then_some(Habit::ChangesTimeout));
         } else {
-            habits.retain(|habit| *habit != Habit::Holds);
+            habits.retain(|habit| !matches!(habit, Habit::Holds | Habit::Latches));
         }
         self.clients[number].habits = habits;
         // Observers begin to serve later than voters, and should get clients too.
@@ -75,9 +82,9 @@ impl World {
     /// Lets a connected client do one thing.
     pub(super) fn act_by_habit(&mut self, number: usize, mix: Mix) {
         let habits = &self.clients[number].habits;
-        if let [Habit::Holds, ..] = habits[..] {
+        if let [first @ (Habit::Holds | Habit::Latches), ..] = habits[..] {
             let habit = self.clients[number].habits.drain(1..).next();
-            self.follow(number, habit.unwrap_or(Habit::Holds));
+            self.follow(number, habit.unwrap_or(first));
         } else if mix.has_floods && !self.is_healed && self.random.once_in(8) {
             self.flood(number);
         } else if !habits.is_empty() && self.random.once_in(mix.habit_once_in) {
@@ -94,11 +101,11 @@ impl World {
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
         match habit {
-            Habit::Polls | Habit::Holds if self.checker.node_is_absent(LOCK) => {
+            Habit::Polls | Habit::Holds | Habit::Latches if self.checker.node_is_absent(LOCK) => {
                 let data = self.random.next().to_be_bytes();
                 self.ask(number, vec![Request::create(LOCK, CreateMode::Ephemeral, &data)]);
             }
-            Habit::Wanders | Habit::Idles | Habit::Polls | Habit::Holds => {}
+            Habit::Wanders | Habit::Idles | Habit::Polls | Habit::Holds | Habit::Latches => {}
             Habit::Dies => self.replace_client(number),
             Habit::Dozes => {
                 let timeout_ms = u64::from(client.timeout_ms.unsigned_abs());

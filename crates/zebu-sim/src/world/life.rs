@@ -66,7 +66,7 @@ impl World {
             sid: server.sid,
             tick_ms: TICK_MS,
             observer_writes_log: self.plan.observers_write_log,
-            leader_serves: true,
+            leader_serves: self.plan.leader_serves,
             hold_clients_ms: self.plan.hold_clients_ms,
             read_only_mode: self.plan.is_read_only,
             observer_master_port: self.plan.has_observer_masters.then_some(OBSERVER_MASTER_PORT),
@@ -156,6 +156,8 @@ impl World {
                 }
                 if let Some(times) = self.contact_times(index) {
                     member.keep_contact(times);
+                    let (side, interval_ms) = (self.side(index), times.watchdog_ms());
+                    self.at(interval_ms, Event::Watchdog { side, interval_ms });
                 }
                 let own = member.peer().own();
                 if member.peer().is_damaged() {
@@ -257,11 +259,12 @@ impl World {
     pub(super) fn down(&mut self, index: usize, is_power_failure: bool) {
         self.trace(index, || format!("down, power failure: {is_power_failure}"));
         self.note_noticed_fault();
+        self.early.forget(index);
         let server = &mut self.servers[index];
         server.process = None;
         server.source = Source::default();
         server.paused_until = 0;
-        server.busy_until = 0;
+        (server.busy_until, server.locked_until) = (0, 0);
         if is_power_failure {
             server.disk.restart();
         } else {

@@ -22,7 +22,7 @@ const WAITING_MS: u64 = 1000;
 /// The time for a close and the requests before it, on a server in contact with the leader.
 const CLOSE_MS: u64 = 1000;
 
-/// The last packet of a connection, or the answer to that packet.
+/// The last packet of a connection, or the end of the wait for its answer.
 struct LastPacket {
     server: usize,
     at: u64,
@@ -70,6 +70,11 @@ impl Lifetimes {
         self.packets_of(session).map(|(_, packet)| packet.timeout_ms)
     }
 
+    /// Returns when a server has last received or answered a packet of a session.
+    pub(super) fn last_packet(&self, session: SessionId) -> Option<u64> {
+        self.packets_of(session).map(|(_, packet)| packet.at).max()
+    }
+
     /// Returns the longest time for which one packet may keep a session.
     pub(super) fn longest_ms(&self, session: SessionId) -> u64 {
         limit_after_fault_ms(self.timeouts_ms(session).max().unwrap_or(0))
@@ -92,6 +97,14 @@ impl World {
         };
         let packets = self.lifetimes.packets.entry(line.session).or_default();
         packets.insert(conn, packet);
+    }
+
+    /// Records that a connection ends in `ms`. That ends the wait for an answer as the answer itself would: the client may
+    /// have been silent only because it waited, and gets a whole timeout to come back.
+    pub(super) fn note_end_of_wait(&mut self, conn: ConnId, ms: u64) {
+        if (self.lines.get(&conn)).is_some_and(|line| line.is_open && line.is_waiting()) {
+            self.note_packet(conn, ms);
+        }
     }
 
     /// Records that a server is busy for `ms`. The periodic check would miss a stall that is only a little too long.
@@ -221,15 +234,16 @@ impl World {
     fn check_expiries(&self) -> Result<(), String> {
         let led_since = self.reigns.values().next_back().map_or(0, |reign| reign.since);
         // The leader may have replaced a silent one.
-        if self.reigns.len() > 1 && self.now <= led_since + self.sync_limit_ms() + GRACE_MS + TICK_MS + NEWS_MS {
-            return Ok(());
-        }
+        let started_at = match self.reigns.len() {
+            1 => led_since,
+            _ => led_since + self.sync_limit_ms() + GRACE_MS,
+        };
         for (session, open) in self.checker.open_sessions() {
             let packets = || self.lifetimes.packets_of(*session).map(|(_, packet)| packet);
             // The commit of a request counts as its answer, which may have been lost with the connection.
             let answers_count_until = packets().map(|packet| self.answers_count_until(packet)).max();
             let written_at = open.written_at.min(answers_count_until.unwrap_or(u64::MAX));
-            let restarted_at = self.lifetimes.unled_at.max(led_since).max(written_at);
+            let restarted_at = self.lifetimes.unled_at.max(started_at).max(written_at);
             let is_over = |end: u64| self.now > end + TICK_MS + NEWS_MS;
             if !is_over(restarted_at + open.timeout_ms) || !is_over(self.lifetimes.unled_at + TIMEOUT_MS_MIN) {
                 continue;

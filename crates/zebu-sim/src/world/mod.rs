@@ -3,6 +3,7 @@
 mod clients;
 mod damage;
 mod disasters;
+mod early_elections;
 mod election;
 mod evictions;
 mod faults;
@@ -24,6 +25,7 @@ mod script;
 mod sockets;
 mod threads;
 mod turn;
+mod watchdog;
 mod wrong;
 
 use std::cell::RefCell;
@@ -32,7 +34,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_member::{LogLimit, Route};
-use zebu_node::{Arena, ConnId};
+use zebu_node::{Arena, ConnId, Loss};
 use zebu_proto::quorum::{ConfigVersion, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::StoreError;
@@ -41,6 +43,7 @@ use zebu_zab::{LearnerId, LogRead};
 
 use self::clients::Client;
 pub use self::damage::Harm;
+use self::early_elections::EarlyElections;
 pub(crate) use self::faults::FaultKind;
 pub(crate) use self::habits::Habit;
 use self::implementation::Private;
@@ -90,8 +93,10 @@ struct Server {
     paused_until: u64,
     /// What this server and the others send to each other arrives no earlier than this time.
     unlinked_until: u64,
-    /// The process is busy until this time.
+    /// The node thread is busy or blocked until this time.
     busy_until: u64,
+    /// The node thread holds the tree's lock until this time, so the connections' threads wait too.
+    locked_until: u64,
     /// End of the current disk stall. No data becomes durable before this time.
     stalled_until: u64,
     /// The disk is nearly full until this time.
@@ -155,6 +160,7 @@ impl Server {
             paused_until: 0,
             unlinked_until: 0,
             busy_until: 0,
+            locked_until: 0,
             stalled_until: 0,
             low_until: 0,
             exhausted_until: 0,
@@ -224,6 +230,13 @@ enum Event {
     SendTree(Side, LearnerId),
     /// A piece of a tree has been read.
     Piece(LearnerId),
+    /// A process looks for connections whose deadlines have passed.
+    Watchdog {
+        side: Side,
+        interval_ms: u64,
+    },
+    /// The node thread learns which connections the watchdog has closed.
+    Overdue(Side, Vec<(ConnId, Loss)>),
     /// A server processes its input.
     Turn(Side),
     /// A message between a client and a server. Messages to clients include the server's epoch.
@@ -296,6 +309,7 @@ pub(crate) struct World {
     room: Room,
     reigns: BTreeMap<Epoch, Reign>,
     lifetimes: Lifetimes,
+    early: EarlyElections,
     evictions: evictions::Evictions,
     /// The end of the last stall that the swarm has injected.
     stalls_end: u64,
@@ -371,6 +385,7 @@ impl World {
             room: Room::default(),
             reigns: BTreeMap::new(),
             lifetimes: Lifetimes::default(),
+            early: EarlyElections::default(),
             evictions: evictions::Evictions::default(),
             stalls_end: 0,
             has_flapping_link: false,
@@ -435,6 +450,7 @@ impl World {
             .map(|server| {
                 server
                     .paused_until
+                    .max(server.busy_until)
                     .max(server.exhausted_until)
                     .max(server.lacks_memory_until)
             })
@@ -644,7 +660,11 @@ impl World {
         self.sweep_lines()?;
         if let Some(server) = self.handler(&event) {
             let server = &self.servers[server];
-            let held_until = server.paused_until.max(server.busy_until);
+            let held_until = server.paused_until.max(match event {
+                Event::Watchdog { .. } if !self.has(Bug::DeadlinesAwaitNodeThread) => 0,
+                Event::ClientSends(..) => server.locked_until,
+                _ => server.busy_until,
+            });
             if held_until > self.now {
                 // The server is paused or busy, so postpone the event. Reuse the event's serial number, so that
                 // messages on the same connection stay in order.
@@ -678,6 +698,8 @@ impl World {
             | Event::SendTree(side, _)
             | Event::ReadLog(side, ..)
             | Event::Lost(_, side)
+            | Event::Watchdog { side, .. }
+            | Event::Overdue(side, _)
             | Event::Dial { from: side, .. } => Some(side.server),
             Event::Piece(id) => self.conns.get(id).map(|link| link.leader.server),
             Event::ClientSends(conn, _) => self.lines.get(conn).map(|line| line.server.server),
@@ -720,6 +742,11 @@ impl World {
             Event::ReadLog(side, read, limit) => self.read_log(side, read, limit),
             Event::SendTree(side, id) => self.act(side, |_, machine| {
                 machine.begin_transfer(id);
+                Ok(())
+            }),
+            Event::Watchdog { side, interval_ms } => self.enforce_deadlines(side, interval_ms),
+            Event::Overdue(side, overdue) => self.act(side, |member, machine| {
+                member.lose_connections(machine, &overdue);
                 Ok(())
             }),
             Event::Turn(side) => self.turn(side),

@@ -1,4 +1,4 @@
-//! Checks "One holder" of `docs/guarantees.md` (I21), from the answers that clients receive.
+//! Checks "One holder" (I21) and "Told in time" (I23) of `docs/guarantees.md`, from what clients receive.
 
 use zebu_proto::SessionId;
 
@@ -86,13 +86,14 @@ impl World {
 
     /// Records a fault that servers notice at once. Java servers may then elect another leader too.
     pub(super) fn note_noticed_fault(&mut self) {
+        self.early.note_noticed_fault();
         for reign in self.reigns.values_mut() {
             reign.kept_by_java_until = reign.kept_by_java_until.min(self.now);
         }
     }
 
     /// Returns whether the clock of a leader has jumped so recently that the jump may have ended a session early.
-    fn may_have_jumped_over(&self, epoch: Epoch, session: SessionId, at: u64) -> bool {
+    pub(super) fn may_have_jumped_over(&self, epoch: Epoch, session: SessionId, at: u64) -> bool {
         let leader = self.reigns.get(&epoch).map(|reign| &self.servers[reign.server]);
         let span_ms = self.lifetimes.longest_ms(session) + self.sync_limit_ms();
         leader.is_some_and(|leader| leader.jumped_at > 0 && at <= leader.jumped_at + span_ms)
@@ -148,12 +149,12 @@ impl World {
             && self.has_current_leader(Some(epoch))
             && !self.may_have_jumped_over(epoch, session, self.now);
         // A paused server cannot close anything.
-        let is_paused = server.paused_until.max(server.woke_at) + TICK_MS >= self.now || server.busy_until > self.now;
+        let is_paused = server.paused_until >= self.now;
         if !is_promised || was_silent || is_paused {
             return Ok(());
         }
         Err(format!(
-            "session {session} has expired, but server {} keeps its client",
+            "a holder is not told in time (I23): session {session} has expired, but server {} keeps its client",
             server.sid
         ))
     }

@@ -231,6 +231,11 @@ impl Ensemble {
         *paused_until = (*paused_until).max(self.world.now + ms);
     }
 
+    /// Blocks a server's node thread for `ms`. Its other threads keep running.
+    pub fn block_node_thread(&mut self, index: usize, ms: u64) {
+        self.world.block_node_thread(index, ms);
+    }
+
     /// Holds back for `ms` what a server and the others send to each other. Nothing is lost.
     pub fn stall_links(&mut self, index: usize, ms: u64) {
         self.world.note_silence(index, ms);

@@ -42,6 +42,11 @@ impl Line {
         self.last[0]
     }
 
+    /// Returns whether the server owes the client an answer.
+    pub(super) fn is_waiting(&self) -> bool {
+        !self.socket.is_idle() || self.socket.keeps_requests()
+    }
+
     /// Returns whether this process has the connection open, with a session.
     pub(super) fn is_established_at(&self, side: Side) -> bool {
         self.is_open && self.server == side && self.socket.handle().is_some()
@@ -142,6 +147,8 @@ impl World {
             }
             if to_client.is_answer() {
                 self.note_packet(conn, ms);
+            } else if matches!(to_client, ToClient::Closed) {
+                self.note_end_of_wait(conn, ms);
             }
             let Some(line) = self.lines.get_mut(&conn).filter(|line| line.is_open) else {
                 continue;
@@ -169,8 +176,8 @@ impl World {
         let is_quiet = |line: &Line| {
             let (server, socket) = (&self.servers[line.server.server], &line.socket);
             line.is_open
-                && (!socket.is_idle() || socket.keeps_requests())
-                && server.paused_until.max(server.busy_until) <= self.now
+                && line.is_waiting()
+                && server.paused_until.max(server.locked_until) <= self.now
                 && socket.handle().is_some_and(|session| {
                     has_waited_too_quietly(Millis(line.last_arrival()), session.timeout_ms(), Millis(self.now))
                 })
@@ -230,6 +237,7 @@ impl World {
                 Ok(())
             }
             ToServer::Gone => {
+                self.note_end_of_wait(conn, 0);
                 if let Some(line) = self.lines.get_mut(&conn) {
                     line.is_open = false;
                 }

@@ -3,6 +3,8 @@
 //! In plans with [`Plan::has_queues`], the events of clients wait in a queue. Meanwhile, their connections' threads answer
 //! other clients' reads, and the events of the disk and of other servers overtake them. Each step takes a portion of the
 //! queue. An event that finds the server idle can start a step at once, as the `Shortcut` does.
+//!
+//! In all plans, the connections' threads keep running while the node thread is blocked. Their events wait in the queue.
 
 use zebu_node::Stopped;
 
@@ -52,7 +54,9 @@ impl World {
         receive: impl FnOnce(&mut Machine) -> Option<ClientEvent>,
     ) -> Outcome<()> {
         let now = self.now_at(side.server);
-        if !self.plan.has_queues {
+        let is_blocked = self.servers[side.server].busy_until > self.now;
+        let has_backlog = self.process_of(side).is_some_and(|process| !process.queue.is_empty());
+        if !self.plan.has_queues && !is_blocked && !has_backlog {
             return self.pass(side, |driver, machine| {
                 if let Some(event) = receive(machine) {
                     driver.handle(machine, event, now);
@@ -79,6 +83,15 @@ impl World {
         }
         self.schedule_turn(side);
         Ok(())
+    }
+
+    /// Blocks a server's node thread for `ms`, without the tree's lock.
+    pub(super) fn block_node_thread(&mut self, index: usize, ms: u64) {
+        self.trace(index, || format!("its node thread blocks for {ms} ms"));
+        self.note_silence(index, ms);
+        self.note_work(index, ms);
+        let server = &mut self.servers[index];
+        server.busy_until = server.busy_until.max(self.now + ms);
     }
 
     /// Handles the first events in a server's queue, at the start of a step. Schedules another step for the rest.

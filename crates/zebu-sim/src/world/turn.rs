@@ -15,6 +15,8 @@ pub(super) const SESSION_MS_MAX: i32 = 600_000;
 /// Number of transactions by which a leader may exceed the simulated zxid counter limit. Some slack is needed because
 /// the leader's own clients can still submit writes during the leadership handover.
 const COUNTER_SLACK: u32 = 40;
+/// The same in the swarm. Handshakes pile up there while a leader is blocked, and each takes a zxid to record its move.
+const SWARM_COUNTER_SLACK: u32 = 200;
 /// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
 /// exceeds this limit is in a busy loop.
 const RESTLESS_TURNS_MAX: u32 = 50;
@@ -47,17 +49,15 @@ impl World {
     }
 
     pub(super) fn conditions(&self, index: usize) -> Conditions {
+        let mix = self.plan.mix.filter(|_| !self.is_healed);
         Conditions {
             now: self.now_at(index),
             is_healed: self.is_healed,
             stalled_ms: self.stalled_ms(index),
             sync_ms: self.sync_ms(),
             epoch_ms: self.impaired.epoch_ms(index, self.now),
-            work_ms_max: self
-                .plan
-                .mix
-                .filter(|_| !self.is_healed)
-                .map_or(0, |mix| mix.work_ms_max),
+            work_ms_max: mix.map_or(0, |mix| mix.work_ms_max),
+            load_ms_max: mix.map_or(0, |mix| mix.load_ms_max),
             has_room: self.servers[index].low_until <= self.now,
             is_exhausted: self.servers[index].exhausted_until > self.now,
             lacks_memory: self.servers[index].lacks_memory_until > self.now,
@@ -135,12 +135,17 @@ impl World {
         let done = act(&mut process.driver, machine);
         let (mut steps, busy_ms) = (std::mem::take(&mut machine.steps), machine.busy_ms);
         let (crash_in, stop) = (machine.conditions.crash_in, machine.stop.take());
+        let is_serving = machine.serving.is_some();
         self.crash_in = crash_in;
         self.acts += 1;
         // Never move `busy_until` backwards, or new events would overtake events that were postponed until that time.
         // The server may still be busy with earlier work, because operator actions do not wait for it to become idle.
-        let busy_until = &mut self.servers[index].busy_until;
-        *busy_until = (*busy_until).max(self.now + busy_ms);
+        let server = &mut self.servers[index];
+        server.busy_until = server.busy_until.max(self.now + busy_ms);
+        // A serving member spends this time on its tree. Any other one waits for its disk.
+        if is_serving {
+            server.locked_until = server.locked_until.max(self.now + busy_ms);
+        }
         self.note_work(index, busy_ms);
         let mut resumed_at = None;
         for (ms, step) in steps.drain(..) {
@@ -237,6 +242,7 @@ impl World {
             }
             Step::CloseLearner(id, why) => {
                 self.close(id, side, ms);
+                self.note_reason(index, why);
                 self.complain(index, why)?;
             }
             Step::ToLeader(packet) => self.send_to_leader(side, ms, packet),
@@ -261,7 +267,10 @@ impl World {
             }
             Step::SaveIdentity => self.save_identity_later(side, ms),
             Step::Violated(what) => return Err(self.violation(format!("server {}: {what}", self.servers[index].sid))),
-            Step::Reloaded => self.servers[index].reloaded_at = self.now,
+            Step::Reloaded => {
+                self.servers[index].reloaded_at = self.now;
+                self.report.reloads += 1;
+            }
             Step::Refused(mismatch) => return self.check_refusal(index, mismatch),
             Step::Damaged { has_lost_promise } => return self.check_damage_found(index, has_lost_promise),
             Step::TreeFinding(finding) => return self.check_tree_finding(index, finding),
@@ -302,6 +311,7 @@ impl World {
             Step::RoleOver(why) => {
                 self.report.hand_overs += u64::from(why.starts_with("leadership is handed over"));
                 self.report.settles += 1;
+                self.note_reason(index, why);
                 return self.complain(index, why);
             }
             Step::WritesRepeated(count) => {
@@ -345,14 +355,17 @@ impl World {
                     self.note_reign(index, epoch);
                 }
                 self.note_source(index, epoch);
-                if is_leader {
+                let checked = if is_leader {
                     self.check_members(sid, epoch, config)?;
                     self.report.epochs += 1;
                     self.room.led_since = self.now;
-                    self.checker.established(epoch, sid, last, state)
+                    let established = self.checker.established(epoch, sid, last, state);
+                    established.and_then(|()| self.check_election(index, epoch))
                 } else {
                     self.checker.serves(sid, last, state)
-                }
+                };
+                self.early.forget(index);
+                checked
             }
             // Register the leader with the checker now, instead of waiting until it serves clients. A leader that has
             // just removed itself from the ensemble never serves clients, but its followers may, so the checker needs
@@ -381,7 +394,8 @@ impl World {
     }
 
     fn check_proposals(&mut self, sid: Sid, proposals: Vec<Proposal>) -> Result<(), String> {
-        let end = self.plan.counter_end.map(|end| end + COUNTER_SLACK);
+        let slack = self.plan.mix.map_or(COUNTER_SLACK, |_| SWARM_COUNTER_SLACK);
+        let end = self.plan.counter_end.map(|end| end + slack);
         for Proposal { zxid, txn } in proposals {
             if end.is_some_and(|end| zxid.counter() > end) {
                 return Err(format!("{zxid} is beyond the end of the counter"));

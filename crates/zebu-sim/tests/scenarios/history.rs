@@ -96,7 +96,9 @@ fn logs_alone(alone: &Alone, seed: u64, plan: Plan, cuts_at_epoch_starts: bool) 
     ensemble.run_for(4000)?;
     let report = ensemble.report();
     let is_cut = report.truncations > before.truncations;
-    assert_eq!(is_cut, alone.next == 0 && cuts_at_epoch_starts, "{report:?}");
+    let must_cut = alone.next == 0 && cuts_at_epoch_starts;
+    // A server that has left its tail unapplied during a hold asks for a cut.
+    assert!(is_cut == must_cut || is_cut && plan.hold_clients_ms > 0, "{report:?}");
     let leader = ensemble.leader()?;
     write(&mut ensemble, leader, 3)?;
     ensemble.recover().map(|_| ())
@@ -110,8 +112,21 @@ fn a_leader_rejoins_with_transactions_that_only_it_logged() {
             next,
             takes_snapshot: false,
         };
-        holds(plan(3), |seed, plan| logs_alone(&alone, seed, plan, false), &[]);
+        for plan in [plan(3), plan_without_hold(3)] {
+            holds(plan, |seed, plan| logs_alone(&alone, seed, plan, false), &[]);
+        }
     }
+}
+
+#[test]
+fn a_leader_that_has_applied_its_tail_reads_its_tree_again() {
+    let alone = Alone {
+        common: 3,
+        next: 0,
+        takes_snapshot: false,
+    };
+    let scenario = |seed, plan| logs_alone(&alone, seed, plan, true);
+    holds(plan_without_hold(3), scenario, &[Bug::AppliedTailKept]);
 }
 
 #[test]

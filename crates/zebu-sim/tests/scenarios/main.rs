@@ -26,6 +26,7 @@ macro_rules! require_eq {
 mod contact;
 mod damage;
 mod disks;
+mod early;
 mod ensembles;
 mod guarantees;
 mod history;

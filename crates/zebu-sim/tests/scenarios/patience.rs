@@ -190,8 +190,9 @@ fn short_sessions_are_served_over_long_links() {
     });
 }
 
+/// Such a server cannot tell whether another leader has ended the sessions, so its clients must be told.
 #[test]
-fn idle_clients_stay_on_a_server_that_lags_by_more_than_their_timeout() {
+fn idle_clients_of_a_server_that_lags_by_more_than_their_timeout_are_disconnected_and_keep_their_sessions() {
     with_seeds(|seed| {
         let plan = Plan {
             observers: 1,
@@ -200,13 +201,17 @@ fn idle_clients_stay_on_a_server_that_lags_by_more_than_their_timeout() {
         };
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let clients = [0, 1, 2, 3].map(|index| connected(&mut ensemble, index, 2000).unwrap());
+        let sessions = clients.map(|client| ensemble.session(client));
         for step in 1..=150 {
             ensemble.lengthen_links(10 * step);
             ensemble.run_for(200)?;
         }
+        assert!(clients.iter().all(|client| ensemble.attempts(*client) > 1));
         ensemble.lengthen_links(0);
-        ensemble.run_for(3000)?;
-        are_undisturbed(ensemble, &clients)
+        ensemble.run_for(5000)?;
+        assert!(clients.iter().all(|client| ensemble.is_connected(*client)));
+        assert_eq!(clients.map(|client| ensemble.session(client)), sessions);
+        ensemble.recover().map(drop)
     });
 }
 

@@ -199,6 +199,41 @@ fn truncation_to_any_transaction_is_exact() {
 }
 
 #[test]
+fn a_tail_is_cut_only_behind_the_newest_snapshot_and_at_a_logged_transaction() {
+    for (last, is_cut) in [
+        (20, false),
+        (34, false),
+        (35, true),
+        (37, true),
+        (40, true),
+        (41, false),
+    ] {
+        let store = many().open();
+        assert_eq!(store.cut_tail(Zxid(last)).unwrap(), is_cut, "{last}");
+        assert_eq!(
+            recover(&store).unwrap().1.last_zxid,
+            Zxid(if is_cut { last } else { 40 })
+        );
+    }
+    let bench = Bench::new();
+    bench.put_log([1, 2, 3, EPOCH + 1]);
+    bench.put_log([EPOCH + 2]);
+    assert!(!bench.open().cut_tail(Zxid(4)).unwrap());
+    assert!(bench.open().cut_tail(Zxid(3)).unwrap());
+    assert_eq!(bench.recover().unwrap().0.zxids(), [1, 2, 3]);
+}
+
+#[test]
+fn a_tail_behind_a_missing_log_file_is_not_cut() {
+    let bench = Bench::new();
+    bench.put_log(1..=10);
+    bench.put_log(21..=30);
+    assert!(bench.open().cut_tail(Zxid(25)).unwrap_err().damaged_file().is_some());
+    assert!(!bench.open().cut_tail(Zxid(15)).unwrap());
+    assert_eq!(names(&bench), ["log.1", "log.15", "snapshot.0"]);
+}
+
+#[test]
 fn truncation_to_a_missing_transaction_leaves_no_later_ones() {
     let bench = Bench::new();
     bench.put_log([1, 2, 3, EPOCH + 1, EPOCH + 2]);

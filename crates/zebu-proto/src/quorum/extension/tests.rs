@@ -56,6 +56,23 @@ fn bits_of_the_protocol_version_do_not_overlap() {
         taken |= bit;
     }
     assert!((0..PROTOCOL_VERSION).contains(&taken));
+    assert_eq!(PATIENCE_BITS & (i32::MIN | PROTOCOL_VERSION | taken), 0);
+}
+
+#[test]
+fn patience_is_rounded_up_and_unlimited_unless_it_is_stated() {
+    assert_eq!(PLAIN.patience_ms(), None);
+    for (ms, version, read_ms) in [
+        (0, 0x3_0100, 100),
+        (7950, 0xa1_0100, 8000),
+        (1_638_299, 0x7fff_0100, 1_638_300),
+        (1_638_300, 0x1_0100, u64::MAX),
+        (u64::MAX, 0x1_0100, u64::MAX),
+    ] {
+        let mut info = PLAIN;
+        info.state_patience(ms);
+        assert_eq!((info.protocol_version, info.patience_ms()), (version, Some(read_ms)));
+    }
 }
 
 #[test]

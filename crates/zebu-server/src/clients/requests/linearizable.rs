@@ -37,7 +37,14 @@ impl Turn<'_> {
         }
         // A single server has applied every write that it has acknowledged.
         let is_linearizable = self.shared.config.linearizable_reads && self.shared.config.is_distributed();
-        if !is_linearizable && self.shared.replica.leases.cover_reads(self.handle, self.now) {
+        if !is_linearizable
+            && self
+                .shared
+                .replica
+                .deadlines
+                .leases()
+                .cover_reads(self.handle, self.now)
+        {
             self.state.confirming = None;
             return true;
         }

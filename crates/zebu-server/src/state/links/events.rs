@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use zebu_member::MoveRefusal;
+use zebu_node::{ConnId, Loss};
 use zebu_proto::quorum::{LeaderMessage, LearnerMessage};
 use zebu_proto::{Sid, Zxid};
 use zebu_store::SnapshotWriter;
@@ -40,6 +41,8 @@ pub(crate) enum PeerEvent {
     /// The result of reading a batch of transactions from the log for a learner that is catching up. `part` is `None`
     /// if the log no longer contains those transactions, or if the whole tree must be sent instead.
     LogRead { id: LearnerId, part: Option<LogPart> },
+    /// The watchdog closes these connections of clients, each for its reason.
+    Overdue(Vec<(ConnId, Loss)>),
     /// The write that measures the disk is over.
     DiskProbed,
     /// This server has connected to its leader or, as an observer, to a follower.

@@ -83,6 +83,20 @@ impl Outside for Machine {
         self.log = Some(self.store.log_writer(last));
     }
 
+    fn cut_tail(&mut self, last: Zxid) -> Result<bool, Stopped> {
+        if self.is_java {
+            return Ok(false);
+        }
+        self.take_time(15);
+        let is_cut = match self.store.cut_tail(last) {
+            // The reload that follows finds the damage too.
+            Err(error) if error.damaged_file().is_some() => false,
+            result => self.stored(result)?,
+        };
+        self.received = if is_cut { last } else { self.received };
+        Ok(is_cut)
+    }
+
     fn truncate_log(&mut self, last: Zxid, old: OldFiles) -> Result<(), Stopped> {
         self.take_time(15);
         let cut = self.cut(last, old);
@@ -90,6 +104,9 @@ impl Outside for Machine {
     }
 
     fn reload(&mut self) -> Result<(RecentHistory, Option<Remains>), Stopped> {
+        if self.conditions.load_ms_max > 0 {
+            self.take_time(self.conditions.load_ms_max);
+        }
         let read = self.read_history();
         let (tree, recent, remains) = self.stored(read)?;
         if let Some(Remains { has_lost_promise, .. }) = remains {
@@ -276,6 +293,7 @@ impl Outside for Machine {
             Event::Looking
             | Event::Found
             | Event::LeasesLapsed { .. }
+            | Event::Cooldown { .. }
             | Event::Connecting { .. }
             | Event::CommitReceived(_)
             | Event::ConfirmingReads(_)

@@ -43,6 +43,8 @@ pub(super) struct Client {
     pub(super) attempts: u64,
     /// The server that this client is pinned to, or `None` if it may connect to any server.
     home: Option<usize>,
+    /// The server of the last attempt to connect.
+    tried: Option<usize>,
     pub(super) session: SessionId,
     password: Vec<u8>,
     pub(super) timeout_ms: i32,
@@ -120,6 +122,10 @@ impl Client {
         }
     }
 
+    fn is_recipe(&self) -> bool {
+        self.habits == [Habit::Latches]
+    }
+
     pub(super) fn forget_session(&mut self) {
         self.session = SessionId::NONE;
         self.password.clear();
@@ -147,6 +153,7 @@ impl World {
             newest_epoch: None,
             attempts: 0,
             home,
+            tried: None,
             session: SessionId::NONE,
             password: Vec::new(),
             timeout_ms,
@@ -458,7 +465,9 @@ impl World {
                 if is_lost {
                     return Err(self.violation(format!("client {number} is never let in (I9)")));
                 }
-                if now > since + timeout_ms {
+                // The Java client divides its timeout among the servers.
+                let is_hasty = client.is_recipe() && steady_since.is_none();
+                if now > since + timeout_ms / if is_hasty { self.servers.len() as u64 } else { 1 } {
                     self.hang_up(number);
                 }
             }
@@ -489,8 +498,11 @@ impl World {
         let is_known = |index: &usize| !self.is_healed || self.is_wanted(&self.servers[*index]);
         let known: Vec<usize> = (0..self.servers.len()).filter(is_known).collect();
         let any = usize::try_from(self.random.below(known.len() as u64)).unwrap_or(0);
-        let any = known.get(any).copied().unwrap_or(0);
-        let client = &self.clients[number];
+        let client = &mut self.clients[number];
+        let last = client.tried.filter(|_| client.is_recipe());
+        let next = last.map_or(any, |last| known.iter().position(|index| *index > last).unwrap_or(0));
+        let index = client.home.or(known.get(next).copied()).unwrap_or(0);
+        client.tried = Some(index);
         let request = PendingConnect {
             last_zxid_seen: client.seen,
             timeout_ms: client.timeout_ms,
@@ -498,7 +510,6 @@ impl World {
             password: client.password.clone(),
             read_only: Some(self.plan.is_read_only),
         };
-        let index = client.home.unwrap_or(any);
         if let Some(conn) = self.open_line(number, index, request) {
             let client = &mut self.clients[number];
             client.state = State::Connecting(conn, self.now);
@@ -506,6 +517,4 @@ impl World {
             self.trace(index, || format!("client {number} connects"));
         }
     }
-
-    // Output from servers to clients.
 }

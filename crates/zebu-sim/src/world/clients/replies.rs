@@ -314,6 +314,7 @@ impl World {
     /// injected faults.
     pub(in crate::world) fn session_expired(&self, session: SessionId, epoch: Epoch) -> Result<(), String> {
         self.check_disconnected(session, epoch)?;
+        self.check_not_sooner(session, epoch)?;
         let Some(steady) = self.steady_since.filter(|_| !self.evictions.is_wanted(session)) else {
             return Ok(());
         };
