@@ -67,6 +67,11 @@ impl SessionHandle {
         self.is_closing.load(Ordering::Relaxed)
     }
 
+    /// Lets the session accept requests again, because its end was lost with a leadership.
+    pub(crate) fn reopen(&self) {
+        self.is_closing.store(false, Ordering::Relaxed);
+    }
+
     /// Returns whether only this server knows the session. A session that is being upgraded is local until its
     /// transaction is applied.
     #[must_use]

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 use core::cell::Cell;
 
 use zebu_proto::txn::{Txn, TxnHeader, TxnRecord};
-use zebu_proto::{Epoch, Millis, SessionId, Zxid};
+use zebu_proto::{Epoch, Millis, OpCode, SessionId, Zxid};
 use zebu_tree::Tree;
 
 use super::confirming::Confirmations;
@@ -121,6 +121,20 @@ impl<C: Connection> Clients<C> {
                     self.bound.remove(&session);
                     self.sessions.add(session, timeout_ms, now);
                 }
+            }
+        }
+    }
+
+    /// Reopens the sessions whose `closeSession` this server has prepared as a leader, and has to repeat. The writes before
+    /// it can then be repeated too, and whatever the connection has dropped came after it.
+    pub(super) fn undo_lost_closes(&self) {
+        let is_close = |queued: &Queued| queued.op == OpCode::CloseSession.code() && queued.kind.needs_transaction();
+        for client in self.all() {
+            if let Some(handle) = self.handle(client.conn.session()).filter(|handle| handle.is_closing())
+                && self.is_bound(handle.id(), client.conn.id())
+                && client.queue.iter().any(is_close)
+            {
+                handle.reopen();
             }
         }
     }

@@ -253,6 +253,7 @@ impl<C: Connection> Common<C> {
     fn begin_role(&mut self, replica: &Replica, epoch: Option<Epoch>, now: Now) {
         replica.lead_from(Zxid::ZERO);
         if epoch.is_some_and(|epoch| epoch != self.hold.epoch) {
+            self.clients.undo_lost_closes();
             self.clients.undo_lost_upgrades();
         }
         self.clients.begin_role(replica.tree(), self.config.tick_ms, now.mono);

@@ -26,9 +26,12 @@ impl EarlyElections {
 }
 
 impl World {
-    /// Records the reason that a server logs for the end of its role or of a link.
-    pub(super) fn note_reason(&mut self, index: usize, why: &str) {
+    /// Records the reason that a server logs for the end of its role or of a link. A limit for silence can be as long as
+    /// `syncLimit`, and a server can leave with those that have reached `syncLimit`. Neither is early.
+    pub(super) fn note_reason(&mut self, index: usize, link: Option<LearnerId>, why: &str) {
         if why.contains("silenceLimitMs")
+            && let Some(link) = link.and_then(|id| self.conns.get(&id))
+            && link.heard_at[usize::from(link.leader.server == index)] + self.sync_limit_ms() > self.now + TICK_MS
             && let Some(epoch) = self.servers[index].source.epoch
         {
             self.early.impatient.insert(index, epoch);

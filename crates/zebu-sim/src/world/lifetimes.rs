@@ -156,10 +156,9 @@ impl World {
     /// Returns whether a server runs, and has working links all the way to `leader`.
     fn is_in_contact(&self, index: usize, leader: usize) -> bool {
         let server = &self.servers[index];
-        let serves = server
-            .process
-            .as_ref()
-            .is_some_and(|process| process.machine.serving.is_some());
+        // A learner that is told to stop no longer listens to its leader, while it waits for its disk.
+        let serves = (server.process.as_ref())
+            .is_some_and(|process| process.machine.serving.is_some() && (process.ends_by.is_none() || index == leader));
         if !serves || server.woke_at.max(server.jumped_at) + CHECK_MS > self.now {
             return false;
         }

@@ -77,7 +77,7 @@ impl World {
             .servers
             .iter()
             .filter_map(|server| self.conns.get(&server.leader_link?));
-        let since = links.map(|link| link.heard_at).min().unwrap_or(self.now);
+        let since = links.map(|link| link.heard_at[0]).min().unwrap_or(self.now);
         let until = (since + self.sync_limit_ms()).min(self.now + ms);
         if let Some(reign) = self.reigns.values_mut().next_back() {
             reign.kept_by_java_until = reign.kept_by_java_until.max(until);

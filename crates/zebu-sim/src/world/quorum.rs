@@ -29,8 +29,8 @@ pub(super) struct Link {
     /// Arrival time of the last message to the learner (index 0) and to the leader (index 1). Later messages must not
     /// arrive earlier.
     last: [u64; 2],
-    /// When the learner last received a message.
-    pub(super) heard_at: u64,
+    /// When the learner (index 0) and the leader (index 1) last received a message.
+    pub(super) heard_at: [u64; 2],
     /// Packets that are held back while the leader's tree is being sent to the learner. `None` if no tree is being
     /// sent.
     after_tree: Option<Vec<Packet>>,
@@ -130,7 +130,7 @@ impl World {
             is_deaf: [false; 2],
             is_closed: [false; 2],
             last: [self.now; 2],
-            heard_at: self.now,
+            heard_at: [self.now; 2],
             after_tree: None,
             revalidating: VecDeque::new(),
             wrong: WrongLink::default(),
@@ -266,9 +266,7 @@ impl World {
         if link.loses(is_to_leader, &self.impaired) {
             return Ok(());
         }
-        if !is_to_leader {
-            link.heard_at = self.now;
-        }
+        link.heard_at[usize::from(is_to_leader)] = self.now;
         if let Some((server, left)) = self.cut_after.filter(|(server, _)| *server == to.server)
             && !is_to_leader
         {

@@ -241,8 +241,8 @@ impl World {
                 self.at(delay, Event::SendTree(side, id));
             }
             Step::CloseLearner(id, why) => {
+                self.note_reason(index, Some(id), why);
                 self.close(id, side, ms);
-                self.note_reason(index, why);
                 self.complain(index, why)?;
             }
             Step::ToLeader(packet) => self.send_to_leader(side, ms, packet),
@@ -311,7 +311,7 @@ impl World {
             Step::RoleOver(why) => {
                 self.report.hand_overs += u64::from(why.starts_with("leadership is handed over"));
                 self.report.settles += 1;
-                self.note_reason(index, why);
+                self.note_reason(index, self.servers[index].leader_link, why);
                 return self.complain(index, why);
             }
             Step::WritesRepeated(count) => {

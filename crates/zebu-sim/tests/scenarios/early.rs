@@ -181,15 +181,16 @@ fn a_leader_that_serves_no_clients_is_not_replaced_early() {
     holds(plan, scenario, &[Bug::EarlyFailoverWithoutServing]);
 }
 
-/// Cuts the leader off until it is replaced, with two writes of its own client in its log. Returns the leader and the client.
-fn depose_with_a_tail(ensemble: &mut Ensemble) -> Result<(usize, usize), Violation> {
+/// Cuts the leader off until it is replaced, with two requests of its own client in its log: a create, and `next`. Returns
+/// the leader and the client.
+fn depose_with_a_tail(ensemble: &mut Ensemble, next: Op<'_>) -> Result<(usize, usize), Violation> {
     let leader = ensemble.leader()?;
     let client = holder(ensemble, leader, 30_000)?;
     for other in [(leader + 1) % 3, (leader + 2) % 3] {
         ensemble.block(leader, other);
         ensemble.block(other, leader);
     }
-    ensemble.ask(client, &[Op::Create("/k", CreateMode::Persistent), Op::Set("/k")]);
+    ensemble.ask(client, &[Op::Create("/k", CreateMode::Persistent), next]);
     ensemble.leader_except(Some(leader))?;
     Ok((leader, client))
 }
@@ -199,7 +200,7 @@ fn a_deposed_leader_keeps_its_tree_and_its_writing_clients() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
         let before = ensemble.report();
-        let (_, client) = depose_with_a_tail(&mut ensemble)?;
+        let (_, client) = depose_with_a_tail(&mut ensemble, Op::Set("/k"))?;
         ensemble.unblock();
         ensemble.run_for(3000)?;
         require_eq!(ensemble.answers(client), [0, 0]);
@@ -215,11 +216,26 @@ fn a_deposed_leader_keeps_its_tree_and_its_writing_clients() {
     );
 }
 
+/// Otherwise the lock would be released without the write that it protects.
+#[test]
+fn a_deposed_leader_repeats_a_write_before_the_close_that_follows_it() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let (deposed, client) = depose_with_a_tail(&mut ensemble, Op::Close)?;
+        ensemble.unblock();
+        ensemble.run_for(3000)?;
+        require!(ensemble.has_node(deposed, "/k") && !ensemble.has_node(deposed, "/lock"));
+        require_eq!(ensemble.answers(client), [0, 0]);
+        ensemble.recover().map(drop)
+    };
+    holds(patient(3), scenario, &[Bug::OwnWritesForgotten]);
+}
+
 #[test]
 fn a_deposed_leader_whose_log_cannot_be_cut_does_not_keep_its_tail() {
     let scenario = |seed, plan| {
         let mut ensemble = Ensemble::serving(seed, plan)?;
-        let (deposed, _) = depose_with_a_tail(&mut ensemble)?;
+        let (deposed, _) = depose_with_a_tail(&mut ensemble, Op::Set("/k"))?;
         for name in ensemble.file_names(deposed, "log.") {
             ensemble.damage(deposed, &name, Harm::Delete);
         }
