@@ -1,21 +1,28 @@
-//! Kills and freezes leaders under the Curator clients of `interop/leaders/BusyClients.java`.
+//! Kills, freezes and pauses leaders under the Curator clients of `interop/leaders/BusyClients.java`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::Read as _;
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::Role;
 use zebu_testkit::process::Process;
 use zebu_testkit::workspace::Workspace;
 
-use super::servers::{PATIENCE, Servers, VOTERS};
+use super::servers::{PATIENCE, SESSION_MS, Servers, VOTERS};
 
 const CLIENTS: usize = 30;
 /// How long a leader stays frozen after it has been replaced, in turn. It wakes while its successor takes over, or later.
 const OVERSLEEP: [Duration; 2] = [Duration::ZERO, Duration::from_secs(2)];
+/// Long enough for an early election, and too short for Java to notice.
+const PAUSE: Duration = Duration::from_secs(3);
+/// The tree in which leaders are paused has this many parents, each with as many znodes.
+const PARENTS: usize = 1000;
+/// What servers log when one of them has to replace its tree.
+const TREE_REPLACED: [&str; 2] = ["reading the tree from disk again", "sending the whole tree"];
 
 #[derive(Clone, Copy, Debug)]
 enum Fault {
@@ -66,6 +73,66 @@ pub(super) fn run(
          {elections} times, and never had two holders",
         report.writes
     ))
+}
+
+/// Pauses leaders of a large tree. No client may notice, not even on the leader, and no server may replace its tree.
+pub(super) fn pauses(mut servers: Servers, workspace: &Workspace, folder: &Path, rounds: u32) -> Result<String> {
+    servers.settle()?;
+    fill(&mut Session::open(servers.clients[0], SESSION_MS)?)?;
+    let mut clients = Clients::new(servers.start_curator(workspace, folder, "BusyClients", CLIENTS)?)?;
+    let mut report = clients.await_progress()?;
+    let replaced_trees = count_in_logs(&servers, &TREE_REPLACED)?;
+    let (mut of_leaders, mut elections) = (0, 0);
+    for round in 0..rounds {
+        let (leader, epoch) = (servers.settle()?, servers.epoch()?);
+        of_leaders += report.places.iter().filter(|place| **place == leader).count();
+        let paused_at = Instant::now();
+        servers.ensemble.member(leader).pause()?;
+        thread::sleep(PAUSE);
+        servers.ensemble.member(leader).resume()?;
+        servers.settle()?;
+        elections += usize::from(servers.epoch()? > epoch);
+        servers.end_cooldown(paused_at)?;
+        report = clients.await_progress()?;
+        ensure!(
+            report.suspended.is_empty(),
+            "round {round}, pause of server {}: clients {:?} were suspended",
+            leader + 1,
+            report.suspended
+        );
+    }
+    ensure!(
+        count_in_logs(&servers, &TREE_REPLACED)? == replaced_trees,
+        "a server has read its tree again, or received the leader's"
+    );
+    let cuts = count_in_logs(&servers, &["truncating transactions"])?;
+    ensure!(of_leaders > 0, "no client was connected to a leader; raise --freezes");
+    Ok(format!(
+        "{rounds} pauses of {PAUSE:?} with {} znodes, {elections} early elections and {cuts} cuts of a log: no reload, and \
+         no suspension among {CLIENTS} Curator clients, of which {of_leaders} were on a paused leader; {} writes",
+        PARENTS * PARENTS,
+        report.writes
+    ))
+}
+
+fn fill(session: &mut Session) -> Result<()> {
+    for parent in 0..PARENTS {
+        let children = (1..PARENTS).map(|child| format!("/{parent}/{child}"));
+        let paths = [format!("/{parent}")].into_iter().chain(children);
+        let answer = session.must(&Op::Multi(paths.map(|path| Op::create(path, "")).collect()))?;
+        ensure!(answer.multi_failure().is_none(), "the server refuses znodes");
+    }
+    Ok(())
+}
+
+/// Returns how often the servers have logged one of these texts.
+fn count_in_logs(servers: &Servers, texts: &[&str]) -> Result<usize> {
+    let mut count = 0;
+    for member in servers.ensemble.members() {
+        let log = fs::read_to_string(member.log())?;
+        count += texts.iter().map(|text| log.matches(text).count()).sum::<usize>();
+    }
+    Ok(count)
 }
 
 /// Spreads the freezes evenly among the kills.

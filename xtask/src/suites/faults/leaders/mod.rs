@@ -20,6 +20,7 @@ use zebu_testkit::ensemble::Setup;
 use zebu_testkit::ensemble::network::Network;
 use zebu_testkit::java::JavaVersion;
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 use zebu_testkit::workspace::Workspace;
 
 use self::servers::{Servers, VOTERS};
@@ -38,7 +39,7 @@ pub struct Options {
         long,
         value_name = "PART",
         value_delimiter = ',',
-        default_value = "moves,kills,locks,members,silence,busy,comparison,load"
+        default_value = "moves,kills,locks,members,silence,busy,pauses,comparison,load"
     )]
     only: Vec<Part>,
     /// Number of rounds of the parts `moves` and `kills`
@@ -47,7 +48,7 @@ pub struct Options {
     /// Number of kills in the part `busy`
     #[arg(long, default_value_t = 50)]
     kills: u32,
-    /// Number of freezes in the part `busy`
+    /// Number of freezes in the parts `busy` and `pauses`
     #[arg(long, default_value_t = 20)]
     freezes: u32,
     /// Cases of the part `comparison`, separated by commas; `any` matches every value, and the end may be left out
@@ -83,6 +84,8 @@ enum Part {
     Silence,
     /// Curator clients of followers that write without a break notice no kill or freeze of the leader
     Busy,
+    /// No such client of any server notices a pause of the leader, and a million znodes are not read again
+    Pauses,
     /// Under the same faults as Java: a lock has one holder, dead sessions end, and live ones stay
     Comparison,
     /// Full load with snapshots causes no election
@@ -95,7 +98,7 @@ impl Suite for Options {
     fn needs(&self) -> Vec<Need> {
         let of = |part: &Part| match part {
             Part::Kills | Part::Locks | Part::Load => vec![],
-            Part::Moves | Part::Busy => vec![Need::Java, Need::JavaClientTests],
+            Part::Moves | Part::Busy | Part::Pauses => vec![Need::Java, Need::JavaClientTests],
             Part::Silence | Part::Members => vec![Need::Java, Need::MavenZooKeeper],
             Part::Comparison => vec![Need::Java, Need::MavenZooKeeper, Need::CClient, Need::Tunnels],
         };
@@ -163,20 +166,21 @@ fn play(part: Part, workspace: &Workspace, options: &Options, network: &mut Netw
     };
     let zebu = || start(Product::Zebu, &options.setting);
     let java = |lines: &[String]| start(Product::Java(JavaVersion::Maven39), lines);
+    let voters = || {
+        let setup = Setup {
+            lines: [&[superuser::SETTING.to_owned()], &options.setting[..]].concat(),
+            ..Setup::default()
+        };
+        Servers::start_with(workspace, folder, &[Product::Zebu; VOTERS], &places[..VOTERS], &setup)
+    };
     match part {
         Part::Moves => moves::run(zebu()?, workspace, folder, options.rounds),
         Part::Kills => kills::run(zebu()?, options.rounds),
         Part::Locks => silence::locks(zebu()?, network),
         Part::Members => members::run(java(&members::SETTINGS.map(str::to_owned))?, workspace),
         Part::Load => load::run(zebu()?, workspace, options.seconds),
-        Part::Busy => {
-            let setup = Setup {
-                lines: options.setting.clone(),
-                ..Setup::default()
-            };
-            let servers = Servers::start_with(workspace, folder, &[Product::Zebu; VOTERS], &places[..VOTERS], &setup)?;
-            busy::run(servers, workspace, folder, options.kills, options.freezes)
-        }
+        Part::Busy => busy::run(voters()?, workspace, folder, options.kills, options.freezes),
+        Part::Pauses => busy::pauses(voters()?, workspace, folder, options.freezes),
         Part::Comparison => comparison::run(workspace, options, network, folder),
         Part::Silence => {
             let own = silence::pauses(zebu()?, network)?;

@@ -1,10 +1,11 @@
 //! The ensemble of one part.
 
 use std::net::SocketAddr;
-use std::path::Path;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
+use std::thread;
+use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::process::Process;
@@ -29,6 +30,8 @@ pub(super) const WRITTEN: &str = "/written";
 pub(super) struct Servers {
     pub(super) ensemble: Ensemble,
     pub(super) clients: Vec<SocketAddr>,
+    zebu: PathBuf,
+    sync_limit: Duration,
 }
 
 impl Servers {
@@ -65,7 +68,12 @@ impl Servers {
         ensemble.start()?;
         ensemble.wait_until_all_serve(PATIENCE)?;
         let clients = ensemble.clients();
-        Ok(Self { ensemble, clients })
+        Ok(Self {
+            ensemble,
+            clients,
+            zebu: workspace.zebu_binary(),
+            sync_limit: Duration::from_millis(setup.tick_ms.into()) * setup.sync_limit_ticks,
+        })
     }
 
     /// Starts the Curator program `class` with `count` clients. Its output goes to `clients.log` in `folder`.
@@ -98,6 +106,16 @@ impl Servers {
             })
         })?;
         self.ensemble.wait_until_all_serve(PATIENCE)
+    }
+
+    /// Lets zebu servers elect early again, without the long wait that follows an early election. A planned change has no
+    /// cooldown, once Java would have given up on the leader that was silenced.
+    pub(super) fn end_cooldown(&mut self, silenced_at: Instant) -> Result<()> {
+        let given_up_at = silenced_at + self.sync_limit + Duration::from_secs(2);
+        thread::sleep(given_up_at.saturating_duration_since(Instant::now()));
+        let output = programs::move_leader(&self.zebu, self.clients[0]).output()?;
+        ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        self.settle().map(drop)
     }
 
     /// Returns the epoch of a new write.

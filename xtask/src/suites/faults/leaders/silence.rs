@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use zebu_testkit::client::{Mode, Op, Session, code};
 use zebu_testkit::ensemble::network::{Cut, Network};
+use zebu_testkit::server::Product;
 
 use super::servers::{COUNT, PATIENCE, SESSION_MS, Servers, VOTERS};
 
@@ -49,6 +50,10 @@ fn pause(servers: &mut Servers, network: &mut Network, fault: Fault) -> Result<D
     let pause = begun.elapsed();
     servers.ensemble.member(leader).resume()?;
     network.heal()?;
+    if servers.ensemble.member(leader).program() == Product::Zebu {
+        servers.settle()?;
+        servers.end_cooldown(begun)?;
+    }
     Ok(pause)
 }
 

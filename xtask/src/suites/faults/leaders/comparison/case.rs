@@ -38,10 +38,14 @@ impl Condition {
         self.seats.iter().any(|seat| seat.is_java)
     }
 
+    pub(super) fn sync_limit(&self) -> Duration {
+        self.tick() * self.sync_limit_ticks
+    }
+
     /// Returns the time within which a silent zebu leader is replaced: the limit for silence from `docs/failures.md`, and
     /// half as much for the election.
     pub(super) fn failover(&self) -> Duration {
-        let sync_limit = self.tick() * self.sync_limit_ticks;
+        let sync_limit = self.sync_limit();
         let early = (16 * (self.fsync() + self.round_trip())).clamp(sync_limit / 5, sync_limit);
         (if self.is_mixed() { sync_limit } else { early }) * 3 / 2
     }
@@ -187,16 +191,22 @@ pub(super) enum Fault {
     Reset,
     /// A learner's connection to its leader fails again and again, and can be opened again at once.
     Flap,
+    /// A learner's disk hangs during an election, for which the leader is paused in the first half of the time.
+    Hang,
 }
 
 impl Fault {
+    const ALL: [Self; 6] = [Self::Pause, Self::Kill, Self::Cut, Self::Reset, Self::Flap, Self::Hang];
+
     /// Servers notice a kill or a reset at once, so its duration matters less than that of a silence.
     fn seconds(self, victim: Role) -> &'static [u64] {
         match self {
             Self::Pause | Self::Cut => &[1, 2, 3, 4, 6, 8, 12],
             Self::Kill | Self::Reset => &[1, 8],
-            Self::Flap if victim == Leader => &[],
+            Self::Flap | Self::Hang if victim == Leader => &[],
             Self::Flap => &[9],
+            // Java elects too, and the next leader has time to end sessions.
+            Self::Hang => &[30],
         }
     }
 }
@@ -222,7 +232,7 @@ pub(super) struct Case {
 impl Case {
     pub(super) fn all(condition: &'static Condition) -> Vec<Self> {
         let mut cases = Vec::new();
-        for fault in [Fault::Pause, Fault::Kill, Fault::Cut, Fault::Reset, Fault::Flap] {
+        for fault in Fault::ALL {
             for role in [Leader, Follower, Observer] {
                 let Some(victim) = condition.seats.iter().position(|seat| seat.role == role) else {
                     continue;
@@ -240,6 +250,10 @@ impl Case {
 
     pub(super) fn role(&self) -> Role {
         self.condition.seats[self.victim].role
+    }
+
+    pub(super) fn disturbs_leader(&self) -> bool {
+        self.role() == Leader || self.fault == Fault::Hang
     }
 
     /// Returns for how long the victim is not heard. After a cut, a link stalls until TCP's next retransmission: Linux

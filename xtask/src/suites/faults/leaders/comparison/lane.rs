@@ -17,6 +17,7 @@ use zebu_testkit::ensemble::{Member, Setup};
 use zebu_testkit::process::{Process, four_letter_word};
 use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
+use zebu_testkit::superuser;
 use zebu_testkit::workspace::Workspace;
 
 use super::case::{Case, Condition, Fault, Role, Seat};
@@ -91,6 +92,8 @@ pub(super) struct Lane {
     hosts: Range<usize>,
     /// The file that holds the duration of a sync.
     disk_speed: PathBuf,
+    /// When the fault began that may have caused an early election, if the leader has not changed since.
+    silenced_at: Option<Instant>,
     _link: Option<Process>,
 }
 
@@ -111,6 +114,7 @@ impl Lane {
         let own = [
             "maxClientCnxns=0".to_owned(),
             "preAllocSize=1024".to_owned(),
+            superuser::SETTING.to_owned(),
             format!("localSessionsEnabled={is_local}"),
             format!("localSessionsUpgradingEnabled={is_local}"),
         ];
@@ -138,6 +142,7 @@ impl Lane {
             servers,
             hosts,
             disk_speed,
+            silenced_at: None,
             _link: link,
         })
     }
@@ -168,6 +173,9 @@ impl Lane {
 
     /// Replaces leaders until the right product leads. Returns the index of the server at each seat.
     pub(super) fn take_seats(&mut self) -> Result<Vec<usize>> {
+        if let Some(silenced_at) = self.silenced_at.take() {
+            self.servers.end_cooldown(silenced_at)?;
+        }
         let (seats, ensemble) = (self.condition.seats, &mut self.servers.ensemble);
         for _ in 0..ELECTIONS_MAX {
             let leader = ensemble.wait_until_all_serve(PATIENCE)?;
@@ -189,7 +197,7 @@ impl Lane {
         let seated = self.take_seats()?;
         let addresses: Vec<_> = seated.iter().map(|index| self.servers.clients[*index]).collect();
         // The leader is the first to know of an expiry. If it has the fault, the third seat always is a follower.
-        let healthy = addresses[if case.role() == Role::Leader { 2 } else { 0 }];
+        let healthy = addresses[if case.disturbs_leader() { 2 } else { 0 }];
         let epoch = self.epoch(seated[0])?;
         let (groups, clients): (Vec<_>, Vec<_>) = self.clients(&addresses).into_iter().unzip();
         let schedule = &Schedule::default();
@@ -197,9 +205,9 @@ impl Lane {
             let living = scope.spawn(|| all_at_once(clients, |client| client.live(schedule)));
             // The holders do not reconnect, so they stay out of the rush of the other clients.
             schedule.await_ready(groups.len());
-            let watching = scope.spawn(|| locks::watch(&addresses, healthy, schedule));
+            let watching = scope.spawn(|| locks::watch(&addresses, healthy, case.condition.sync_limit(), schedule));
             schedule.await_ready(groups.len() + 1);
-            let leader = self.disturb(site, case, seated[case.victim], schedule);
+            let leader = self.disturb(site, case, &seated, schedule);
             schedule.end.get_or_init(Instant::now);
             (leader, living.join(), watching.join())
         });
@@ -213,11 +221,14 @@ impl Lane {
                     .all(|(group, fate)| group.seat != case.victim || *fate != Fate::Kept),
             "a client did not notice that its server was killed"
         );
+        let has_new_epoch = self.epoch(leader)? != epoch;
+        let elects_early = self.product == Product::Zebu && !self.condition.is_mixed();
+        self.silenced_at = schedule.fault.get().copied().filter(|_| has_new_epoch && elects_early);
         let members = self.servers.ensemble.members();
         Ok(Outcome {
             fates,
             locks: locks.ok().context("a holder panicked")??,
-            has_new_epoch: self.epoch(leader)? != epoch,
+            has_new_epoch,
             has_java_led: [seated[0], leader]
                 .iter()
                 .any(|index| members[*index].program() == JAVA),
@@ -251,7 +262,8 @@ impl Lane {
     }
 
     /// Causes the fault, ends it, and waits until all servers write again. Returns the index of the leader.
-    fn disturb(&mut self, site: &Site<'_>, case: &Case, victim: usize, schedule: &Schedule) -> Result<usize> {
+    fn disturb(&mut self, site: &Site<'_>, case: &Case, seated: &[usize], schedule: &Schedule) -> Result<usize> {
+        let victim = seated[case.victim];
         self.set_sync_ms(self.condition.sync_ms)?;
         let begin = *schedule.fault.get_or_init(|| Instant::now() + LOOK + SPREAD);
         let host = self.hosts.start + victim;
@@ -270,6 +282,7 @@ impl Lane {
             }
             Fault::Cut => site.isolate(host, &self.hosts, false, case.duration)?,
             Fault::Reset => site.isolate(host, &self.hosts, true, case.duration)?,
+            Fault::Hang => self.hang(victim, seated[0], case.duration)?,
             Fault::Flap => {
                 for number in 0..=u32::try_from(case.duration.as_secs() / FLAP.as_secs())? {
                     thread::sleep((begin + number * FLAP).saturating_duration_since(Instant::now()));
@@ -284,6 +297,21 @@ impl Lane {
         thread::sleep(AFTERMATH);
         self.set_sync_ms(0)?;
         self.servers.settle()
+    }
+
+    fn hang(&mut self, victim: usize, leader: usize, duration: Duration) -> Result<()> {
+        let pid = self.servers.ensemble.member(victim).pid();
+        let marker = self
+            .disk_speed
+            .with_extension(pid.context("the learner does not run")?.to_string());
+        self.servers.ensemble.member(leader).pause()?;
+        // The last writes are logged first. Otherwise the learner would not get as far as the next leader.
+        thread::sleep(LOOK);
+        fs::write(&marker, "")?;
+        thread::sleep(duration / 2);
+        self.servers.ensemble.member(leader).resume()?;
+        thread::sleep(duration / 2);
+        Ok(fs::remove_file(marker)?)
     }
 
     fn set_sync_ms(&self, sync_ms: u32) -> Result<()> {

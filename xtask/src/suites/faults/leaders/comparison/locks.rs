@@ -1,7 +1,7 @@
-//! Measures two guarantees on each server: a lock has one holder, and the lock of a dead client ends.
+//! Measures three guarantees on each server: a lock has one holder, that holder is told in time, and a dead one's lock ends.
 //!
-//! Each server has two clients with a lock. One reads its lock all the time, and the other dies just before the fault.
-//! A rival on a healthy server lists the locks. All results are lower bounds: a slow thread cannot increase them.
+//! Each server has clients with a lock, one for each [`Manner`]. A rival on a healthy server lists the locks. All results
+//! are lower bounds: a slow thread cannot increase them.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -17,21 +17,21 @@ use super::client::Schedule;
 use crate::harness::parallel::all_at_once;
 use crate::suites::faults::leaders::servers::SESSION_MS;
 
-/// The session of each lock. It is shorter than `syncLimit`, so it can expire while a Java server still answers.
+/// The session of most locks. It is shorter than `syncLimit`, so it can expire while a Java server still answers.
 pub(super) const KIND: Kind = Kind::global(4000);
 /// Time between two reads of a client.
 const POLL: Duration = Duration::from_millis(100);
 /// A client dies this long before the fault, so that the news of its last packet does not wait on a stalled link.
-const DEATH_LEAD: Duration = Duration::from_secs(1);
+pub(super) const DEATH_LEAD: Duration = Duration::from_secs(1);
 /// How long the rival waits for the locks of dead clients after the servers have recovered. Longer than every limit.
 const GIVE_UP: Duration = Duration::from_secs(30);
 
-/// What became of the two locks on one server.
+/// What became of the locks on one server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Locks {
-    /// From the rival's first list without the lock to the sending of the last read that showed the lock to its holder.
+    /// The longest time from the rival's first list without a lock to the last moment at which its holder believed in it.
     pub(super) overlap: Duration,
-    /// From the death of the other client to the rival's last request for a list that had its lock.
+    /// From the death of a client to the rival's last request for a list that had its lock.
     pub(super) stayed: Duration,
     /// From that death to the recovery of all servers.
     pub(super) recovered: Duration,
@@ -44,20 +44,40 @@ struct Listing {
     names: Vec<String>,
 }
 
+/// What the holder of a lock does.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Manner {
+    /// It reads its lock until just before the fault, and dies.
+    Dies,
+    /// It believes in its lock when it sends a read that shows the lock.
+    Reads,
+    /// It only pings, like a recipe, and believes in its lock until it is suspended.
+    Pings,
+}
+
+/// Number of holders on each server. The first one dies.
+const HOLDERS: usize = 4;
+
 struct Holder {
     session: Session,
     /// The name of its lock, a child of the root.
     name: String,
-    dies: bool,
+    manner: Manner,
+    timeout: Duration,
 }
 
 /// Runs the clients until the case has ended and the dead ones have lost their locks. Returns an entry for each server.
 /// Counts as one client in [`Schedule::ready`].
-pub(super) fn watch(servers: &[SocketAddr], healthy: SocketAddr, schedule: &Schedule) -> Result<Vec<Locks>> {
-    let opened = open(servers, healthy);
+pub(super) fn watch(
+    servers: &[SocketAddr],
+    healthy: SocketAddr,
+    sync_limit: Duration,
+    schedule: &Schedule,
+) -> Result<Vec<Locks>> {
+    let opened = open(servers, healthy, sync_limit);
     schedule.ready.fetch_add(1, Ordering::Relaxed);
     let (mut holders, rival) = opened?;
-    let dead = holders.iter().filter(|holder| holder.dies);
+    let dead = holders.iter().filter(|holder| holder.manner == Manner::Dies);
     let dead: Vec<_> = dead.map(|holder| holder.name.clone()).collect();
     // The holders outlive the threads, because a machine that dies does not close its sockets.
     let (ends, listings) = thread::scope(|scope| {
@@ -69,27 +89,44 @@ pub(super) fn watch(servers: &[SocketAddr], healthy: SocketAddr, schedule: &Sche
     });
     let (ends, listings) = (ends?, listings.ok().context("the rival panicked")??);
     let recovery = schedule.end.get().context("the case has not ended")?;
-    let of_server = |(pair, ends): (&[Holder], &[Instant])| {
-        let (_, freed) = end_of(&listings, &pair[0].name)?;
-        let (listed, _) = end_of(&listings, &pair[1].name)?;
+    let of_server = |(holders, ends): (&[Holder], &[Instant])| {
+        let mut overlap = Duration::ZERO;
+        for (holder, end) in holders.iter().zip(ends).skip(1) {
+            let (_, freed) = end_of(&listings, &holder.name)?;
+            overlap = overlap.max(end.saturating_duration_since(freed.unwrap_or(*end)));
+        }
+        let (listed, _) = end_of(&listings, &holders[0].name)?;
         Ok(Locks {
-            overlap: freed.map_or(Duration::ZERO, |freed| ends[0].saturating_duration_since(freed)),
-            stayed: listed.saturating_duration_since(ends[1]),
-            recovered: recovery.saturating_duration_since(ends[1]),
+            overlap,
+            stayed: listed.saturating_duration_since(ends[0]),
+            recovered: recovery.saturating_duration_since(ends[0]),
         })
     };
-    holders.chunks(2).zip(ends.chunks(2)).map(of_server).collect()
+    let of_servers = holders.chunks(HOLDERS).zip(ends.chunks(HOLDERS));
+    of_servers.map(of_server).collect()
 }
 
-/// Returns for each server the holder that lives and then the one that dies, and the rival's session.
-fn open(servers: &[SocketAddr], healthy: SocketAddr) -> Result<(Vec<Holder>, Session)> {
+/// Returns the holders, server by server, and the rival's session.
+fn open(servers: &[SocketAddr], healthy: SocketAddr, sync_limit: Duration) -> Result<(Vec<Holder>, Session)> {
     let rival = Session::open(healthy, SESSION_MS)?;
-    let plans = servers.iter().flat_map(|server| [(*server, false), (*server, true)]);
-    let holders = all_at_once(plans, |(server, dies)| {
-        let mut session = Session::open(server, KIND.timeout_ms.into())?;
+    let kinds: [_; HOLDERS] = [
+        (Manner::Dies, KIND.timeout()),
+        (Manner::Reads, KIND.timeout()),
+        (Manner::Pings, KIND.timeout()),
+        // Its pings are answered for most of an early election, and its lease ends soon after.
+        (Manner::Pings, sync_limit * 6 / 5),
+    ];
+    let plans = servers.iter().flat_map(|server| kinds.map(|kind| (*server, kind)));
+    let holders = all_at_once(plans, |(server, (manner, timeout))| {
+        let mut session = Session::open(server, timeout.as_millis().try_into()?)?;
         let name = format!("watched-{:x}", session.id());
         session.must(&Op::create_as(format!("/{name}"), "", Mode::Ephemeral))?;
-        Ok(Holder { session, name, dies })
+        Ok(Holder {
+            session,
+            name,
+            manner,
+            timeout,
+        })
     })?;
     Ok((holders, rival))
 }
@@ -102,16 +139,46 @@ fn end_of(listings: &[Listing], name: &String) -> Result<(Instant, Option<Instan
 }
 
 impl Holder {
-    /// Reads the lock until the client dies, the connection is lost or the case ends. Returns the time of the death, or
-    /// else when the last read was sent that showed the lock.
+    /// Holds the lock until the client dies, loses its connection, or the case ends. Returns the time of the death, or else
+    /// when the client last believed in its lock.
     fn hold(&mut self, schedule: &Schedule) -> Result<Instant> {
+        match self.manner {
+            Manner::Dies | Manner::Reads => self.read(schedule),
+            Manner::Pings => self.ping(schedule),
+        }
+    }
+
+    /// The Java client pings after a third of its timeout, and is suspended after two thirds without an answer.
+    fn ping(&mut self, schedule: &Schedule) -> Result<Instant> {
+        let begin = Instant::now();
+        let (mut sent, mut heard, mut believed) = (begin, begin, begin);
+        while schedule.end.get().is_none() {
+            let now = Instant::now();
+            if now >= sent + self.timeout / 3 {
+                self.session.queue(&Op::Ping);
+                sent = now;
+            }
+            match self.session.flush().and_then(|()| self.session.receive_within(POLL)) {
+                Ok(Some(reply)) if reply.err == code::OK => heard = now,
+                Ok(None) if now < heard + self.timeout * 2 / 3 => believed = now,
+                Err(error) if is_nonsense(&error) => return Err(error.into()),
+                Ok(_) | Err(_) => break,
+            }
+        }
+        // If this fails, the session expires instead.
+        let _ = self.session.try_send(&Op::Close);
+        Ok(believed)
+    }
+
+    fn read(&mut self, schedule: &Schedule) -> Result<Instant> {
+        let dies = self.manner == Manner::Dies;
         let read = Op::Exists(format!("/{}", self.name));
         // The client does not wait for answers, so that a paused server wakes up to reads from after the expiry.
         let mut in_flight = VecDeque::new();
         let (mut due, mut confirmed) = (Instant::now(), None);
         while schedule.end.get().is_none() {
             let now = Instant::now();
-            if self.dies && schedule.fault.get().is_some_and(|fault| now + DEATH_LEAD >= *fault) {
+            if dies && schedule.fault.get().is_some_and(|fault| now + DEATH_LEAD >= *fault) {
                 return Ok(now);
             }
             if now >= due {
@@ -130,7 +197,7 @@ impl Holder {
                 Ok(Some(_)) | Err(_) => break,
             }
         }
-        ensure!(!self.dies, "a client has lost its connection before the fault");
+        ensure!(!dies, "a client has lost its connection before the fault");
         // If this fails, the session expires instead.
         let _ = self.session.try_send(&Op::Close);
         confirmed.context("a holder has never seen its lock")

@@ -148,7 +148,7 @@ fn compare(site: &Site<'_>, pair: &mut [Lane], case: &Case, count: u32) -> Resul
     let runs = (0..count).map(play).collect::<Result<Vec<_>>>()?;
     let excused = runs.iter().flat_map(|[zebu, _]| {
         let harms = zebu.harms(case).into_iter();
-        harms.filter(|harm| matches!(harm, Harm::LostConnection(_)) && rule::is_excused(case, zebu, *harm))
+        harms.filter(|harm| rule::is_excused(case, *harm))
     });
     let [zebu, java] = [0, 1].map(|side| columns(case, &Vec::from_iter(runs.iter().map(|run| &run[side]))));
     let excesses = rule::excesses(case, &runs);

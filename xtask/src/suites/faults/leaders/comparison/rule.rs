@@ -31,7 +31,7 @@ pub(super) struct Group {
 pub(super) enum Harm {
     LostConnection(Group),
     ExpiredSession(Group),
-    /// The server at this seat told a client that it held a lock that was free.
+    /// A client of the server at this seat had reason to believe that it held a lock that was free.
     TwoHolders(usize),
     /// The lock of a dead client of this seat stayed for longer than [`stay_limit`].
     OverdueLock(usize),
@@ -77,9 +77,10 @@ fn stay_limit(case: &Case, outcome: &Outcome, seat: usize) -> Duration {
     // The end of a session is a write: it waits for the fsync in progress, then for its own.
     let delays = condition.tick() + NEWS + COMMIT + 2 * (condition.round_trip() + condition.fsync());
     let with_grace = timeout * 4 / 3 + GRACE;
-    if case.role() == Role::Leader || outcome.has_new_epoch {
-        // The time starts again. By then, the wait of a silent leader's successor has less than this left.
-        outcome.locks[seat].recovered + with_grace + delays
+    if case.disturbs_leader() || outcome.has_new_epoch {
+        // The time starts again, but after an early election no sooner than it would with Java.
+        let with_java = locks::DEATH_LEAD + condition.sync_limit() + GRACE;
+        (outcome.locks[seat].recovered + with_grace).max(with_java + timeout) + delays
     } else if seat == case.victim || !outcome.has_guarantees(case, seat) {
         with_grace + delays
     } else {
@@ -88,18 +89,8 @@ fn stay_limit(case: &Case, outcome: &Outcome, seat: usize) -> Duration {
 }
 
 /// Returns whether zebu may cause this harm where Java does not.
-pub(super) fn is_excused(case: &Case, zebu: &Outcome, harm: Harm) -> bool {
-    // Only an ensemble without Java members replaces a silent leader before Java would.
-    let was_replaced = |group: Group| {
-        let is_silent_leader = case.role() == Role::Leader && matches!(case.fault, Fault::Pause | Fault::Cut);
-        is_silent_leader && group.seat == case.victim && zebu.has_new_epoch && !case.condition.is_mixed()
-    };
-    match harm {
-        Harm::LostConnection(group) => was_replaced(group) || can_lease_end(case, group),
-        // A local session ends with its connection, because the client's next server does not know it.
-        Harm::ExpiredSession(group) => was_replaced(group) && group.kind.is_local,
-        Harm::TwoHolders(_) | Harm::OverdueLock(_) => false,
-    }
+pub(super) fn is_excused(case: &Case, harm: Harm) -> bool {
+    matches!(harm, Harm::LostConnection(group) if can_lease_end(case, group))
 }
 
 /// Returns whether the group's server can stay without a leader's confirmation for as long as the group's leases last.
@@ -142,7 +133,7 @@ pub(super) fn excesses(case: &Case, runs: &[[Outcome; 2]]) -> Vec<Excess> {
     let mut violations = Vec::new();
     for (run, [zebu, java]) in runs.iter().enumerate() {
         let mut own = zebu.harms(case);
-        own.retain(|harm| !is_excused(case, zebu, *harm));
+        own.retain(|harm| !is_excused(case, *harm));
         violations.extend(own.iter().copied().filter(|harm| match *harm {
             Harm::TwoHolders(seat) | Harm::OverdueLock(seat) => zebu.has_guarantees(case, seat),
             Harm::LostConnection(_) | Harm::ExpiredSession(_) => false,
@@ -230,12 +221,8 @@ mod tests {
     }
 
     /// Returns whether zebu may cause this fate where Java keeps the client.
-    fn allows(name: &str, seat: usize, kind: Kind, fate: Fate, has_new_epoch: bool) -> bool {
-        let zebu = Outcome {
-            has_new_epoch,
-            ..clients(seat, kind, fate, 1)
-        };
-        passes(name, &[[zebu, clients(seat, kind, Kept, 1)]])
+    fn allows(name: &str, seat: usize, kind: Kind, fate: Fate) -> bool {
+        passes(name, &[[fate, Kept].map(|fate| clients(seat, kind, fate, 1))])
     }
 
     fn locks(seat: usize, overlap_ms: u64, stayed_ms: u64) -> Outcome {
@@ -263,6 +250,7 @@ mod tests {
             ("plain/cut/follower/8", 2, SHORT, false),
             ("plain/pause/follower/3", 1, SHORT, false),
             ("plain/pause/leader/2", 1, SHORT, false),
+            ("plain/pause/leader/4", 0, LONG, false),
             ("plain/pause/leader/4", 1, SHORT, true),
             ("plain/pause/leader/12", 1, MEDIUM, false),
             ("java-observer/pause/leader/12", 1, MEDIUM, true),
@@ -270,23 +258,12 @@ mod tests {
             ("java-leader/cut/follower/8", 1, SHORT, false),
         ] {
             assert_eq!(
-                allows(name, seat, kind, Reconnected, false),
+                allows(name, seat, kind, Reconnected),
                 is_allowed,
                 "{name} {seat} {kind:?}"
             );
-            assert!(!allows(name, seat, kind, Expired, false), "{name} {seat} {kind:?}");
+            assert!(!allows(name, seat, kind, Expired), "{name} {seat} {kind:?}");
         }
-    }
-
-    #[test]
-    fn silent_leader_may_close_its_connections_only_if_replaced_among_zebu_servers() {
-        assert!(allows("plain/pause/leader/4", 0, LONG, Reconnected, true));
-        assert!(allows("plain/pause/leader/4", 0, LOCAL, Expired, true));
-        assert!(!allows("plain/pause/leader/4", 0, LONG, Expired, true));
-        assert!(!allows("plain/pause/leader/4", 0, LONG, Reconnected, false));
-        assert!(!allows("plain/pause/leader/4", 1, LONG, Reconnected, true));
-        assert!(!allows("plain/pause/follower/4", 1, LONG, Reconnected, true));
-        assert!(!allows("java-observer/pause/leader/4", 0, LONG, Reconnected, true));
     }
 
     #[test]
@@ -321,7 +298,7 @@ mod tests {
         for (name, seat, limit_ms) in [
             ("plain/flap/follower", 2, 7000),
             ("plain/flap/follower", 1, 9833),
-            ("plain/pause/leader/4", 1, 17_833),
+            ("plain/pause/leader/4", 1, 19_500),
         ] {
             let run = |stayed_ms| [[locks(seat, 0, stayed_ms), locks(seat, 0, 60_000)]];
             assert!(passes(name, &run(limit_ms)), "{name} {seat}");
