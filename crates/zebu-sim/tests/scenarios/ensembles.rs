@@ -424,6 +424,30 @@ fn a_power_failure_while_the_identity_is_made_locks_nobody_out() {
     }
 }
 
+/// Otherwise the voters could agree on that id, and a member that is away meanwhile would take them for another ensemble.
+#[test]
+fn a_leader_gives_up_an_id_that_it_drew_before_its_time_with_java() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::new(seed, plan(3));
+        for voters in [[1, 2], [0, 1]] {
+            (0..3).for_each(|index| ensemble.crash(index, false));
+            voters.into_iter().try_for_each(|index| ensemble.start(index))?;
+            ensemble.run_for(2000)?;
+        }
+        write(&mut ensemble, 1, 3)?;
+        ensemble.start_java(2)?;
+        ensemble.run_for(2000)?;
+        let id = ensemble.identity(1).unwrap().id;
+        (0..3).for_each(|index| ensemble.crash(index, false));
+        ensemble.start(2)?;
+        assert_ne!(ensemble.identity(2).unwrap().id, id);
+        ensemble.start(1)?;
+        assert_eq!(ensemble.leader()?, 2);
+        assert_eq!(ensemble.identity(2).unwrap().id, id);
+        converges(&mut ensemble)
+    });
+}
+
 #[test]
 fn the_identity_survives_restarts_and_a_time_with_java() {
     with_seeds(|seed| {

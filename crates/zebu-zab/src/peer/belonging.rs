@@ -125,6 +125,19 @@ impl Belonging {
         }
     }
 
+    /// Lets a leader give up a tentative id for a firm one of its first learners. The loss of one file, or a time under Java,
+    /// must not give the ensemble a new id: that would make absent members and older copies foreign.
+    fn prefer_firm_id(&mut self) {
+        let Some(own) = self.identity.as_mut().filter(|own| !own.is_firm()) else {
+            return;
+        };
+        let shown = self.learners.values().filter_map(|learner| learner.identity);
+        let firm = shown.filter(|shown| shown.is_firm());
+        own.id = firm
+            .min_by_key(|shown| shown.id != own.id)
+            .map_or(own.id, |known| known.id);
+    }
+
     fn refuse(&mut self, mismatch: Mismatch, out: &mut Effects) {
         let is_news = matches!(self.refusal.replace(mismatch), None | Some(Mismatch::Ahead(_)));
         if is_news || mismatch.lacked() > self.lacked {
@@ -471,17 +484,15 @@ impl Peer {
     pub(super) fn complete_lead(&mut self, effect: &mut LeaderEffect, out: &mut Effects) {
         let Some(belonging) = &mut self.belonging else { return };
         if matches!(self.role, Role::Leading(_)) {
-            // The loss of one file must not give the ensemble a new id, which would make older copies foreign.
-            belonging.identity.get_or_insert_with(|| {
-                let mut shown = belonging.learners.values().filter_map(|learner| learner.identity);
-                let known = shown.find(|shown| shown.is_firm() && self.own.last_zxid != Zxid::ZERO);
-                EnsembleIdentity::tentative(known.map_or(belonging.fresh, |known| known.id))
-            });
+            belonging
+                .identity
+                .get_or_insert(EnsembleIdentity::tentative(belonging.fresh));
         }
         match effect {
             LeaderEffect::Send(learner, LeaderMessage::LeaderInfo { testimony, .. }) => {
                 *testimony = self.testimony(*learner);
             }
+            LeaderEffect::SaveAcceptedEpoch(_) if self.own.last_zxid != Zxid::ZERO => belonging.prefer_firm_id(),
             // The id is on disk before the epoch, here and on the learners. So every later leader has it.
             LeaderEffect::SaveCurrentEpoch(_) => belonging.save(out),
             LeaderEffect::Established(_) => {
