@@ -152,6 +152,8 @@ struct Reported {
     kept_until: Millis,
     /// The server on which the client was last active. A new leader does not know it.
     server: Option<Owner>,
+    /// The server of the last handshake. It differs if a packet or a handshake on an abandoned connection has arrived late.
+    resumed_on: Option<Owner>,
     /// Until when the leases of earlier leaders may last, on servers that this one knows nothing of.
     inherited_until: Millis,
     /// Whether an operator is ending the session. It is then neither renewed nor resumed.
@@ -159,6 +161,16 @@ struct Reported {
 }
 
 impl Reported {
+    /// Returns the learners that may have the client's connection.
+    fn learners(self) -> impl Iterator<Item = LearnerKey> {
+        [self.server, self.resumed_on]
+            .into_iter()
+            .filter_map(|server| match server? {
+                Owner::Learner(learner) => Some(learner),
+                Owner::Here => None,
+            })
+    }
+
     fn expiry(self, handle: &SessionHandle) -> Expiry {
         Expiry {
             timeout_ms: handle.timeout_ms(),
@@ -243,13 +255,19 @@ impl SessionTracker {
         if reported.is_evicted {
             return None;
         }
-        reported.server = Some(Owner::Here);
+        (reported.server, reported.resumed_on) = (Some(Owner::Here), None);
         handle.timeout_ms.store(timeout_ms, Ordering::Relaxed);
         handle.touch(now);
         // Move the session to its new expiry bucket right away. Otherwise, a session whose timeout was shortened could
         // expire late.
         self.move_to(session, self.bucket(handle.deadline()));
         Some(handle)
+    }
+
+    /// Records that the session was just renewed for a handshake on a learner.
+    pub(crate) fn resumed_on(&mut self, session: SessionId, server: Owner, timeout_ms: u64, now: Millis) {
+        self.reported(session, server, timeout_ms, now);
+        self.reports.entry(session).or_default().resumed_on = Some(server);
     }
 
     /// Records a learner's report that `remaining_ms` of a session's timeout are left. Its client is on `server`.
@@ -305,7 +323,7 @@ impl SessionTracker {
     /// See [`Node::keep_grace`](crate::Node::keep_grace).
     pub(crate) fn keep_grace(&mut self, learner: LearnerKey, unheard_since: Millis) {
         for (session, reported) in &mut self.reports {
-            if reported.server == Some(Owner::Learner(learner))
+            if reported.learners().any(|own| own == learner)
                 && let Some(tracked) = self.sessions.get(session)
             {
                 reported.prolong(&tracked.handle, |expiry| {
@@ -370,12 +388,11 @@ impl SessionTracker {
             // not move sessions between buckets. If the deadline has been extended, move the session to its new bucket
             // now.
             let reported = self.reports.get(&session).copied().unwrap_or_default();
-            let unheard_since = match reported.server {
-                Some(Owner::Learner(learner)) => self.unheard.get(&learner).copied(),
-                Some(Owner::Here) | None => None,
-            };
             let expiry = reported.expiry(&tracked.handle);
-            if bucket_end(expiry.deadline(unheard_since), self.tick_ms) > now {
+            let with_grace = reported
+                .learners()
+                .map(|learner| expiry.deadline(self.unheard.get(&learner).copied()));
+            if bucket_end(with_grace.fold(expiry.deadline(None), Millis::max), self.tick_ms) > now {
                 // A session that lives only by grace is examined at each tick, because its server may be heard again.
                 let bucket = bucket_end(expiry.deadline(None).max(now), self.tick_ms).0;
                 tracked.bucket = bucket;

@@ -7,6 +7,7 @@ use zebu_proto::quorum::{Beat, Doubt, Notification, Signal};
 use zebu_proto::{Epoch, Millis, Sid};
 use zebu_zab::{Leader, LearnerId, Outgoing};
 
+use super::sessions::key_of;
 use super::{Duty, Member};
 use crate::fault::Fault;
 use crate::links::Links;
@@ -276,14 +277,25 @@ impl<O: Outside> Member<O> {
         }
     }
 
+    /// Notes that this leader closes a link. If that is silent, Java might have kept its quorum with it.
+    pub(super) fn end_contact_with(&mut self, id: LearnerId, now: Millis) {
+        if let (Some(contact), Some(learner)) = (&mut self.contact, self.duty.learner(id)) {
+            let end = contact.detector.patience_with(&learner.pulse, now);
+            contact.patience.note(end, now);
+        }
+    }
+
     /// Notes that a role ends, and returns until when a Java server would have stayed in it.
     pub(super) fn end_contact(&mut self, now: Millis) -> Millis {
         let Some(contact) = &mut self.contact else { return now };
-        // The last contact is the usual arrival of the last confirmation. Its real arrival may have waited out the silence.
+        // The other end of a silent link may have given up first. The last contact is then the usual arrival of the last
+        // confirmation: its real arrival may have waited out a pause of this server.
         let last_contact = |at: Millis| at.plus(contact.confirmations.lag_ms()).max(contact.role_began_at);
         let silent_since = contact.unconfirmed_since(now).map(last_contact);
         let patience = silent_since.and_then(|since| contact.detector.end_of_patience(since, now));
-        contact.patience.role_ended(patience, now);
+        let leader = self.duty.leader();
+        let with_leader = leader.and_then(|leader| contact.detector.patience_with(&leader.pulse, now));
+        contact.patience.note(patience.max(with_leader), now);
         patience.filter(|_| !self.has(Fault::HoldsLessThanJava)).unwrap_or(now)
     }
 
@@ -400,10 +412,15 @@ impl<O: Outside> Member<O> {
         let Some(time) = beat.time else { return };
         learner.reports.add(time, now);
         let due = learner.reports.last_due().unwrap_or(now);
-        match core::mem::take(&mut learner.is_report_partial) {
-            true => self.grace.reported_in_part(learner.info.sid, contact.times, due),
-            false => self.grace.reported(learner.info.sid, contact.times, due),
+        let sid = learner.info.sid;
+        if core::mem::take(&mut learner.is_report_partial) {
+            return self.grace.reported_in_part(sid, contact.times, due);
         }
+        // The master may only have given up on its observer, which can keep connections until their leases end.
+        if let Some(since) = self.grace.partial_since(sid) {
+            self.node.keep_grace(key_of(sid), since);
+        }
+        self.grace.reported(sid, contact.times, due);
     }
 
     /// An observer master can confirm nothing under a Java leader.

@@ -443,6 +443,7 @@ impl<O: Outside> Member<O> {
                 out.send_tree(id);
             }
             LeaderEffect::Close(id, why) => {
+                self.end_contact_with(id, out.host().mono());
                 self.duty.forget_learner(id);
                 out.close_learner(id, why);
             }

@@ -14,9 +14,9 @@ impl Patience {
         Self(left_ms.map(|ms| now.plus(ms.min(sync_ms))))
     }
 
-    /// Notes the end of a role, in which Java would have stayed until `end`. An earlier patience still counts while it runs,
-    /// because Java would not have had this role at all.
-    pub(crate) fn role_ended(&mut self, end: Option<Millis>, now: Millis) {
+    /// Notes the end of a role or a link, which Java would have kept until `end`. An earlier patience still counts while it
+    /// runs, because Java would not have had this role at all.
+    pub(crate) fn note(&mut self, end: Option<Millis>, now: Millis) {
         self.0 = self.0.filter(|earlier| *earlier > now).max(end);
     }
 
@@ -100,7 +100,7 @@ mod tests {
             (None, 4000, Some(6000), Some(11_500)),
             (None, 10_000, None, None),
         ] {
-            patience.role_ended(end.map(Millis), Millis(now));
+            patience.note(end.map(Millis), Millis(now));
             let found = (patience.left_ms(Millis(now)), patience.start_of_timeouts(Millis(now)));
             assert_eq!(found, (left_ms, start.map(Millis)), "{now}");
         }

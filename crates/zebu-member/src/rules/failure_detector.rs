@@ -130,6 +130,12 @@ impl FailureDetector {
         (silence_ms > 0 && now.since(silent_since) > silence_ms / 2 && end > now).then_some(end)
     }
 
+    /// Returns until when a Java server would keep a link, if it is silent and is given up now.
+    pub(crate) fn patience_with(&self, link: &Pulse, now: Millis) -> Option<Millis> {
+        self.end_of_patience(link.heard_at, now)
+            .filter(|_| self.is_silent(link, now))
+    }
+
     pub(crate) const fn deadline(&self) -> Option<Millis> {
         self.due
     }

@@ -16,24 +16,42 @@ struct Reporter {
     last: Millis,
     /// The start and the end of the last gap between two reports.
     gap: Option<(Millis, Millis)>,
+    /// Whether the reports since `last` were incomplete.
+    is_partial: bool,
+}
+
+impl Reporter {
+    const fn new(last: Millis) -> Self {
+        Self {
+            last,
+            gap: None,
+            is_partial: false,
+        }
+    }
 }
 
 impl Grace {
     /// Notes a complete report.
     pub(crate) fn reported(&mut self, learner: Sid, times: ContactTimes, now: Millis) {
-        let reporter = self.0.entry(learner).or_insert(Reporter { last: now, gap: None });
+        let reporter = self.0.entry(learner).or_insert(Reporter::new(now));
         if now.since(reporter.last) > times.pause_ms() {
             reporter.gap = Some((reporter.last, now));
         }
-        reporter.last = now;
+        (reporter.last, reporter.is_partial) = (now, false);
     }
 
     /// Notes a report of an observer master that misses an observer. Its reports have been incomplete for as long as it
     /// needs to notice that.
     pub(crate) fn reported_in_part(&mut self, learner: Sid, times: ContactTimes, now: Millis) {
         let last = Millis(now.0.saturating_sub(times.pause_ms() + 1));
-        let reporter = self.0.entry(learner).or_insert(Reporter { last, gap: None });
-        reporter.last = reporter.last.min(last);
+        let reporter = self.0.entry(learner).or_insert(Reporter::new(last));
+        (reporter.last, reporter.is_partial) = (reporter.last.min(last), true);
+    }
+
+    /// Returns the last complete report of an observer master that misses an observer.
+    pub(crate) fn partial_since(&self, learner: Sid) -> Option<Millis> {
+        let reporter = self.0.get(&learner)?;
+        reporter.is_partial.then_some(reporter.last)
     }
 
     pub(crate) fn last_report(&self, learner: Sid) -> Option<Millis> {
@@ -45,14 +63,14 @@ impl Grace {
     pub(crate) fn unheard(&self, times: ContactTimes, now: Millis) -> impl Iterator<Item = (Sid, Millis)> {
         self.0
             .iter()
-            .filter_map(move |(sid, Reporter { last, gap })| match gap {
+            .filter_map(move |(sid, Reporter { last, gap, .. })| match gap {
                 _ if now.since(*last) > times.pause_ms() => Some((*sid, *last)),
                 Some((start, end)) if now.since(*end) < RECONNECT_MS => Some((*sid, *start)),
                 _ => None,
             })
     }
 
-    /// Returns whether a learner is out of contact, and may still have clients. It gives up its link after `syncLimit`.
+    /// Returns whether a learner is out of contact, and may still be back. It gives up its link after `syncLimit`.
     pub(crate) fn misses_clients(&self, times: ContactTimes, now: Millis) -> bool {
         self.unheard(times, now)
             .any(|(_, since)| now.since(since) < 2 * times.sync_ms)

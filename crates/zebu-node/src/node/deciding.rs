@@ -148,7 +148,7 @@ impl Deciding {
         let timeout_ms = u64::try_from(timeout_ms).unwrap_or(0);
         clients.sessions.renew(session, timeout_ms, now.mono)?;
         if owner != Owner::Here {
-            clients.sessions.reported(session, owner, timeout_ms, now.mono);
+            clients.sessions.resumed_on(session, owner, timeout_ms, now.mono);
         }
         clients.close(session, outputs);
         common.closes.forget(session);

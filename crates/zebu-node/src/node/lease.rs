@@ -27,6 +27,8 @@ impl<C: Connection> Node<C> {
         outputs.close(&client.conn, Close::Now);
         if self.withheld.is_some() {
             self.common.hold.report.lose(why, 1);
+        } else {
+            self.common.keep_right_to_close(conn);
         }
         true
     }

@@ -64,8 +64,8 @@ impl<C: Connection> Common<C> {
         }
     }
 
-    /// Prepares a connection for its eviction. Unless it has outlived a role, its closeSession would have been carried out
-    /// whatever the history says about moves, and so is an unread one.
+    /// Prepares a connection for its eviction, or the end of its lease. Unless it has outlived a role, its closeSession would
+    /// have been carried out whatever the history says about moves, and so is an unread one.
     pub(super) fn keep_right_to_close(&mut self, conn: ConnId) {
         let client = self.clients.key(conn).and_then(|key| self.clients.get_mut(key));
         if let Some(client) = client.filter(|client| client.has_moved && !client.was_held) {
