@@ -232,7 +232,11 @@ pub(super) struct Case {
 impl Case {
     pub(super) fn all(condition: &'static Condition) -> Vec<Self> {
         let mut cases = Vec::new();
-        for fault in Fault::ALL {
+        // With three servers, a hanging disk and a paused leader leave no quorum that could pass a lock on.
+        for fault in Fault::ALL
+            .into_iter()
+            .filter(|fault| *fault != Fault::Hang || condition.seats.len() > 3)
+        {
             for role in [Leader, Follower, Observer] {
                 let Some(victim) = condition.seats.iter().position(|seat| seat.role == role) else {
                     continue;

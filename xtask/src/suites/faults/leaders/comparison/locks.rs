@@ -154,7 +154,9 @@ impl Holder {
         let (mut sent, mut heard, mut believed) = (begin, begin, begin);
         while schedule.end.get().is_none() {
             let now = Instant::now();
-            if now >= sent + self.timeout / 3 {
+            // With the longer session, the second ping after this one is just in time to be answered before `syncLimit`.
+            let planned = schedule.fault.get().map(|fault| *fault + self.timeout / 12);
+            if now >= sent + self.timeout / 3 || planned.is_some_and(|at| sent < at && at <= now) {
                 self.session.queue(&Op::Ping);
                 sent = now;
             }
