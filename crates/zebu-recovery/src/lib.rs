@@ -13,6 +13,7 @@
 
 mod damage;
 mod fragmentation;
+mod set_aside;
 mod start;
 
 use bytes::Bytes;
@@ -26,7 +27,8 @@ use zebu_zab::{Proposal, RecentHistory, follows};
 pub use self::damage::{Damage, Loaded, Salvage, accept_loss, restore_or_await_repair};
 use self::fragmentation::Fragmentation;
 pub use self::fragmentation::IsFragmented;
-pub use self::start::{GivenUp, Others, past, start};
+pub use self::set_aside::{label, set_aside};
+pub use self::start::{GivenUp, Others, past, start, start_standalone};
 
 /// Bounds the memory that a replay takes besides the tree. A plain number stands for `recent_count` without a limit.
 #[derive(Clone)]

@@ -4,7 +4,7 @@
 use zebu_proto::quorum::QuorumConfig;
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{Epoch, OpCode, Sid, Zxid};
-use zebu_store::{EpochFile, Replaced, Store, StoreError};
+use zebu_store::{EpochFile, Recovered, Replaced, Store, StoreError};
 use zebu_tree::{CONFIG, Settings, Tree};
 use zebu_zab::{Past, follows};
 
@@ -105,12 +105,35 @@ pub fn start(
     load()
 }
 
-/// Returns what has happened to a member's files since it last served. Without damage, they end with `last`.
+/// Like [`start`], for a standalone server. Notes where its own part of the history begins.
+///
+/// # Errors
+/// If the disk fails, or the files are damaged.
+pub fn start_standalone(
+    store: &Store,
+    settings: &Settings,
+    bounds: impl Into<Bounds>,
+    report: impl FnMut(GivenUp),
+) -> Result<Loaded, StoreError> {
+    let loaded = start(store, settings, bounds, Others::None, report)?;
+    store.serve_standalone(loaded.recovered.last_zxid)?;
+    Ok(loaded)
+}
+
+/// Returns what has happened to a member's files since it last served, from what [`start`] has loaded.
 ///
 /// # Errors
 /// If the disk fails.
-pub fn past(store: &Store, last: Zxid, damage: Option<&Damage>) -> Result<Past, StoreError> {
-    let last = damage.map_or(last, |damage| damage.remains.history.last());
+pub fn past(
+    store: &Store,
+    tree: &Tree,
+    recovered: &Recovered,
+    damage: Option<&Damage>,
+    has_local_sessions: bool,
+) -> Result<Past, StoreError> {
+    let has_write = tree.node("/").is_some_and(|root| root.stored_stat().pzxid > Zxid::ZERO);
+    let has_snapshot = (recovered.snapshot.as_ref()).is_some_and(|snapshot| snapshot.zxid.counter() != 0);
+    let last = damage.map_or(recovered.last_zxid, |damage| damage.remains.history.last());
     // An undamaged member has dropped a tail of nothing but sessions.
     let has_value = |after: &Zxid| damage.is_none() || !has_only_sessions(store, *after, last).unwrap_or(false);
     Ok(Past {
@@ -119,8 +142,8 @@ pub fn past(store: &Store, last: Zxid, damage: Option<&Damage>) -> Result<Past, 
         lacked: store.lacked(last)?.filter(|_| damage.is_none()),
         has_accepted_loss: !store.awaits_repair() && store.has_accepted_loss(last)?,
         standalone_after: store.standalone_tail(last)?.map(|tail| tail.after).filter(has_value),
-        // That depends on the settings for sessions.
-        has_commit: false,
+        // A client writes only when its session is committed, unless that session is local.
+        has_commit: has_write && (has_snapshot || !has_local_sessions),
         has_unreadable_commit: damage.is_some_and(|damage| damage.has_unreadable_commit),
     })
 }

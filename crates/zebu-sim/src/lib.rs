@@ -63,7 +63,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use bug::Bug;
 pub use swarm::Mix;
-pub use world::{Ensemble, Harm, Impairment, Op, Part};
+pub use world::{Ensemble, Harm, Impairment, Op, Part, directories};
 pub use zebu_proto::CreateMode;
 pub use zebu_store::sim_disk::{Fault, Random};
 

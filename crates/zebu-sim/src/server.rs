@@ -12,10 +12,11 @@ use std::sync::Arc;
 
 use zebu_member::{Member, MemberConfig};
 use zebu_node::{Node, NodeConfig, Standalone};
+use zebu_proto::Epoch;
 use zebu_proto::quorum::EnsembleId;
 use zebu_recovery::{Loaded, Others};
 use zebu_store::sim_disk::SimDisk;
-use zebu_store::{Replaced, Store, StoreOptions};
+use zebu_store::{Epochs, Replaced, Store, StoreOptions};
 use zebu_tree::{Settings, Tree};
 use zebu_zab::{OwnHistory, Peer, PeerConfig};
 
@@ -107,8 +108,8 @@ impl Process {
             mut recovered,
             recent,
             damage,
-        } = files::load_at_start(&store, others)?;
-        let past = zebu_recovery::past(&store, recovered.last_zxid, damage.as_ref())?;
+        } = files::load_at_start(&store, (!setup.is_standalone).then_some(others))?;
+        let past = zebu_recovery::past(&store, &tree, &recovered, damage.as_ref(), setup.node.local_sessions)?;
         // An empty directory has no vote in the simulator, but it has one by default.
         recovered.trustworthy |= setup.bug == Some(Bug::EpochWithoutDataVotes) && damage.is_none();
         setup.peer.is_untrusted = !recovered.trustworthy;
@@ -119,7 +120,13 @@ impl Process {
         }
         let fresh_id = setup.fresh_id.filter(|_| !setup.is_standalone);
         let identity = fresh_id.map(|_| store.load_identity()).transpose()?.flatten();
-        let epochs = store.load_epochs(recovered.last_zxid)?;
+        let epochs = match setup.is_standalone {
+            true => Epochs {
+                accepted: Epoch(0),
+                current: Epoch(0),
+            },
+            false => store.load_epochs(recovered.last_zxid)?,
+        };
         let own = OwnHistory {
             accepted_epoch: epochs.accepted,
             current_epoch: epochs.current,
@@ -168,6 +175,18 @@ impl Process {
 
     pub(crate) const fn tree(&self) -> &Tree {
         self.machine.tree()
+    }
+
+    /// Writes what a real server writes when an operator stops it.
+    pub(crate) fn save_at_stop(&self) -> Stored<()> {
+        let store = &self.machine.store;
+        if let Driver::Member(member) = &self.driver
+            && let Some(record) = member.peer().identity_record()
+        {
+            store.set_identity(record);
+            store.save_identity()?;
+        }
+        store.release_origin()
     }
 
     /// Returns whether every transaction in the tree is durable in the log.

@@ -243,6 +243,12 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[85_983]),
         // A close was lost while the upgrade of its local session was in flight.
         ("swarm", &[71_912, 99_498]),
+        // An election counted as one at `syncLimit`, although a server had given up a silent link sooner.
+        ("swarm", &[21_582, 22_121, 26_701]),
+        // A close was lost when the lease of its connection ended, after a late write had looked like a move.
+        ("swarm", &[69_155]),
+        // An answer from the last election and its repetition made a healthy quorum look set back.
+        ("swarm", &[72_391]),
         // This seed came with evictions. Its fault was not written down.
         ("swarm", &[13_330]),
         // The longest copy waited for a lost vote until the others had elected a shorter one.

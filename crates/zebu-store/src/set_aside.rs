@@ -23,6 +23,10 @@ const REPLACED_PREFIX: &str = "replaced-";
 const DAMAGED_PREFIX: &str = "damaged-";
 /// How many repairs keep the files that they have replaced.
 const DAMAGED_COPIES_MAX: usize = 2;
+/// The labels under which data was set aside, one in each line. The file is beside `version-2`, which an operator may replace.
+const USED_LABELS_FILE: &str = "zebu.set-aside";
+/// Room for some ten thousand labels.
+const USED_LABELS_BYTES_MAX: u64 = 1 << 20;
 
 /// What becomes of the files that a leader's history replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -224,5 +228,31 @@ impl Store {
         let snapshots = self.snapshots()?.into_iter().map(|snapshot| snapshot.path);
         shared.move_in_order(data_dir, snapshots, &data, "")?;
         Ok(data)
+    }
+
+    /// Returns the labels of [`Store::note_used_label`], one in each line. A file that cannot be read has none.
+    #[must_use]
+    pub fn used_labels(&self) -> String {
+        let read = || {
+            let file = self
+                .shared()
+                .disk
+                .open(&self.options().data_dir.join(USED_LABELS_FILE))?;
+            let mut bytes = vec![0; usize::try_from(file.len()?.min(USED_LABELS_BYTES_MAX)).unwrap_or(0)];
+            let count = file.read_at(&mut bytes, 0)?;
+            io::Result::Ok(String::from_utf8_lossy(&bytes[..count]).into_owned())
+        };
+        read().unwrap_or_default()
+    }
+
+    /// Notes durably that data was set aside under `label`.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn note_used_label(&self, label: &str) -> Result<(), StoreError> {
+        let used = self.used_labels();
+        let lines = used.lines().chain([label]).flat_map(|line| [line, "\n"]);
+        let text = String::from_iter(lines);
+        (self.shared()).write_whole(&self.options().data_dir, USED_LABELS_FILE, text.as_bytes())
     }
 }

@@ -1,9 +1,5 @@
 //! What a member says when the others have another history, and how its operator makes it join them (`setAsideData`).
 
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::path::Path;
-
 use zebu_node::Host as _;
 use zebu_proto::Zxid;
 use zebu_store::StoreError;
@@ -17,11 +13,8 @@ use crate::state::shared::Shared;
 use crate::storage::recovery;
 
 const LOG_TARGET: &str = "zebu_server::ensemble::set_aside";
-/// The values that have been used, one in each line. The file is beside `version-2`, which an operator may replace.
-const USED_FILE: &str = "zebu.set-aside";
 
-/// Names the data that this server has now. The setting must name it, so that it does no harm if it is left in
-/// `zoo.cfg`, or reaches the other members. Data that was put aside and back has a new name.
+/// Returns the value of `setAsideData` that names the data which this server has now.
 fn label(shared: &Shared) -> String {
     let replica = shared.replica.read();
     let (sid, tree) = (shared.config.server_id.unwrap_or_default(), replica.tree());
@@ -29,21 +22,7 @@ fn label(shared: &Shared) -> String {
     let (last, digest) = damage
         .as_ref()
         .map_or((tree.last_zxid(), tree.digest()), |data| (data.shown, data.digest));
-    let used = fs::read_to_string(shared.config.data_dir.join(USED_FILE)).unwrap_or_default();
-    let mut names = (0..u64::MAX).map(|times| format!("{sid}-{:x}-{:x}", last.0, digest.wrapping_add(times)));
-    names
-        .find(|name| !used.lines().any(|line| line == name))
-        .unwrap_or_default()
-}
-
-fn note_use(data_dir: &Path, label: &str) -> io::Result<()> {
-    let mut file = File::options()
-        .append(true)
-        .create(true)
-        .open(data_dir.join(USED_FILE))?;
-    writeln!(file, "{label}")?;
-    file.sync_all()?;
-    File::open(data_dir)?.sync_all()
+    zebu_recovery::label(&shared.storage.store, sid, last, digest)
 }
 
 /// Like [`report`], for a refusal by `zebu-zab`.
@@ -125,15 +104,10 @@ pub(super) fn if_asked(node: &mut ServerNode, host: &mut ServerHost) -> Result<b
     let store = &shared.storage.store;
     host.snapshots.abandon();
     host.log.replace(None);
-    // A restart must not make this server an empty voter.
-    if recovery::others_are_quorum(
-        &shared.config.ensemble.membership,
-        shared.config.server_id.unwrap_or_default(),
-    ) {
-        store.await_repair("setAsideData has put the data aside", Zxid::ZERO)?;
-    }
-    let folder = store.set_aside(asked)?;
-    if let Err(error) = note_use(&shared.config.data_dir, asked) {
+    let sid = shared.config.server_id.unwrap_or_default();
+    let can_be_repaired = recovery::others_are_quorum(&shared.config.ensemble.membership, sid);
+    let folder = zebu_recovery::set_aside(store, asked, can_be_repaired)?;
+    if let Err(error) = store.note_used_label(asked) {
         tracing::warn!(target: LOG_TARGET, %error, "the use of setAsideData cannot be saved; remove the setting before you put the data back");
     }
     *shared.ensemble.leader_stats.damage.lock() = None;

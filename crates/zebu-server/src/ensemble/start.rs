@@ -64,14 +64,10 @@ pub(crate) fn own_data(
     let store = &shared.storage.store;
     let identity = store.load_identity()?;
     let epochs = store.load_epochs(recovered.last_zxid)?;
-    let mut past = zebu_recovery::past(store, recovered.last_zxid, damage.as_ref())?;
-    // A client writes only when its session is committed, unless that session is local.
-    let root = shared.replica.read().tree().node("/").map(|root| root.stored_stat());
-    let has_snapshot = recovered
-        .snapshot
-        .as_ref()
-        .is_some_and(|snapshot| snapshot.zxid.counter() != 0);
-    past.has_commit = root.is_some_and(|root| root.pzxid.0 > 0) && (has_snapshot || !shared.config.sessions.local);
+    let past = {
+        let (replica, has_local_sessions) = (shared.replica.read(), shared.config.sessions.local);
+        zebu_recovery::past(store, replica.tree(), recovered, damage.as_ref(), has_local_sessions)?
+    };
     Ok(OwnData {
         own: OwnHistory {
             accepted_epoch: epochs.accepted,

@@ -49,15 +49,13 @@ pub(crate) fn load_at_start(
     bounds: &Bounds,
     config: &Config,
 ) -> Result<Loaded, StoreError> {
-    let others = match config.is_distributed() {
-        true => Others::of(&config.ensemble.membership, config.server_id.unwrap_or_default()),
-        false => Others::None,
+    let loaded = if config.is_distributed() {
+        let others = Others::of(&config.ensemble.membership, config.server_id.unwrap_or_default());
+        zebu_recovery::start(store, &settings, bounds.clone(), others, log_given_up)
+    } else {
+        zebu_recovery::start_standalone(store, &settings, bounds.clone(), log_given_up)
     };
-    let loaded = zebu_recovery::start(store, &settings, bounds.clone(), others, log_given_up)
-        .inspect_err(|error| log_salvage(error, store, settings, bounds))?;
-    if !config.is_distributed() {
-        store.serve_standalone(loaded.recovered.last_zxid)?;
-    }
+    let loaded = loaded.inspect_err(|error| log_salvage(error, store, settings, bounds))?;
     log_findings(store, &loaded)?;
     Ok(loaded)
 }

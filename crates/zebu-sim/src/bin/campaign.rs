@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 use std::{env, io, panic, thread};
 
+use zebu_sim::directories::{Census, Library, Trial};
 use zebu_sim::{Bug, Plan, Report, Violation, find, run};
 
 /// Use a fast allocator, because the simulator allocates and frees millions of small blocks.
@@ -24,6 +25,8 @@ Runs simulated ensembles, one for each seed, and reports every violation with it
   --trace       print every event
   --bugs        report how many seeds each plan needs to detect each injected fault
   --bug NAME    like --bugs, for one fault
+  --directories start ensembles on directories with different pasts, and count the outcomes. The first 56000
+                seeds are all combinations on three voters; later ones have an observer, a weight of 0, or Java
 
 Examples:
   campaign --from 10000 --seeds 7200                     run a long search in all plans
@@ -37,6 +40,7 @@ struct Options {
     threads: usize,
     is_traced: bool,
     is_for_bugs: bool,
+    is_for_directories: bool,
     bug: Option<String>,
 }
 
@@ -48,6 +52,7 @@ fn options() -> Result<Options, String> {
         threads: thread::available_parallelism().map_or(1, usize::from),
         is_traced: false,
         is_for_bugs: false,
+        is_for_directories: false,
         bug: None,
     };
     let mut args = env::args().skip(1);
@@ -61,13 +66,14 @@ fn options() -> Result<Options, String> {
             "--threads" => options.threads = usize::try_from(number(value()?)?).unwrap_or(1).max(1),
             "--trace" => options.is_traced = true,
             "--bugs" => options.is_for_bugs = true,
+            "--directories" => options.is_for_directories = true,
             "--bug" => {
                 options.is_for_bugs = true;
                 options.bug = Some(value()?);
             }
             _ => {
                 return Err(format!(
-                    "{arg} is none of --seeds, --from, --plan, --threads, --trace, --bugs, --bug, --help"
+                    "{arg} is none of --seeds, --from, --plan, --threads, --trace, --bugs, --bug, --directories, --help"
                 ));
             }
         }
@@ -89,6 +95,9 @@ fn main() -> ExitCode {
     };
     // Do not print panics: the reported violation already includes the failed assertion's message.
     panic::set_hook(Box::new(|_| {}));
+    if options.is_for_directories {
+        return ExitCode::from(u8::from(!take_census(&options)));
+    }
     let plans: Vec<(&str, Plan)> = Plan::ALL
         .into_iter()
         .filter(|(name, _)| options.plan.as_deref().is_none_or(|wanted| wanted == *name))
@@ -113,34 +122,66 @@ fn main() -> ExitCode {
     if is_clean { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// Runs one simulation per seed with the same parameters, using all cores. Returns whether all simulations passed.
-fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
-    let (next, end) = (AtomicU64::new(options.from), options.from + options.seeds);
-    let total = Mutex::new((Report::default(), Vec::<(u64, Violation)>::new()));
-    let begun = Instant::now();
+/// Spreads the seeds over the threads, and shows the progress.
+fn for_each_seed(name: &str, options: &Options, simulate: impl Fn(u64) + Sync) {
+    let (taken, begun) = (AtomicU64::new(0), Instant::now());
     thread::scope(|scope| {
         for _ in 0..options.threads {
             scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= end {
-                        return;
-                    }
-                    let outcome = run(seed, plan);
-                    let Ok(mut total) = total.lock() else { return };
-                    match outcome {
-                        Ok(report) => total.0.add(&report),
-                        Err(violation) => {
-                            println!("{name}, seed {seed}: {violation}");
-                            total.1.push((seed, violation));
-                        }
-                    }
-                    if (seed - options.from + 1).is_multiple_of(1000) {
-                        let seconds = begun.elapsed().as_secs_f64();
-                        eprintln!("{name}: {} seeds in {seconds:.0} s", seed - options.from + 1);
+                while let Some(done) = Some(taken.fetch_add(1, Ordering::Relaxed)).filter(|done| *done < options.seeds)
+                {
+                    simulate(options.from + done);
+                    if (done + 1).is_multiple_of(1000) {
+                        eprintln!("{name}: {} seeds in {:.0} s", done + 1, begun.elapsed().as_secs_f64());
                     }
                 }
             });
+        }
+    });
+}
+
+/// Prints the outcome of each trial with directories, and then their counts. Returns whether all trials ran to their end.
+fn take_census(options: &Options) -> bool {
+    let Ok(library) = Library::build().inspect_err(|violation| println!("directories: {violation}")) else {
+        return false;
+    };
+    let total = Mutex::new((Census::default(), Vec::new()));
+    for_each_seed("directories", options, |seed| {
+        let trial = Trial::numbered(seed);
+        let verdict = trial.run(&library, options.is_traced);
+        let Ok(mut total) = total.lock() else { return };
+        match verdict {
+            Ok(verdict) => {
+                println!("{seed}: {trial:?}: {verdict:?}");
+                total.0.add(seed, verdict);
+            }
+            Err(violation) => {
+                println!("{seed}: {trial:?}: {violation}");
+                total.1.push((seed, violation));
+            }
+        }
+    });
+    let Ok((census, violations)) = total.into_inner() else {
+        return false;
+    };
+    print!("{census}");
+    print_tally(&violations);
+    violations.is_empty()
+}
+
+/// Runs one simulation per seed with the same parameters, using all cores. Returns whether all simulations passed.
+fn campaign(name: &str, plan: Plan, options: &Options) -> bool {
+    let total = Mutex::new((Report::default(), Vec::<(u64, Violation)>::new()));
+    let begun = Instant::now();
+    for_each_seed(name, options, |seed| {
+        let outcome = run(seed, plan);
+        let Ok(mut total) = total.lock() else { return };
+        match outcome {
+            Ok(report) => total.0.add(&report),
+            Err(violation) => {
+                println!("{name}, seed {seed}: {violation}");
+                total.1.push((seed, violation));
+            }
         }
     });
     let Ok((report, violations)) = total.into_inner() else {

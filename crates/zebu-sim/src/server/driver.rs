@@ -1,7 +1,7 @@
 //! The protocol code of a simulated server: a member of an ensemble, or a standalone server.
 
 use zebu_member::Member;
-use zebu_node::{ClientRequests, ConnId, LogBatch, Node, Now, PendingConnect, Standalone, Stopped};
+use zebu_node::{ClientRequests, ConnId, LogBatch, Loss, Node, Now, PendingConnect, Standalone, Stopped};
 use zebu_proto::Millis;
 
 use super::Machine;
@@ -13,11 +13,12 @@ pub(crate) enum Driver {
     Standalone(Box<Standalone<Socket>>),
 }
 
-/// What a connection thread passes to the node thread.
+/// What a connection thread or the watchdog passes to the node thread.
 pub(crate) enum ClientEvent {
     Connect(Socket, PendingConnect),
     Requests(ClientRequests),
     Disconnected(ConnId),
+    Overdue(Vec<(ConnId, Loss)>),
 }
 
 impl Driver {
@@ -52,11 +53,12 @@ impl Driver {
     }
 
     pub(crate) fn handle(&mut self, machine: &mut Machine, event: ClientEvent, now: Now) {
-        use ClientEvent::{Connect, Disconnected, Requests};
+        use ClientEvent::{Connect, Disconnected, Overdue, Requests};
         match (self, event) {
             (Self::Member(member), Connect(socket, request)) => member.connect(machine, &socket, &request, now),
             (Self::Member(member), Requests(mut requests)) => member.requests(machine, &mut requests, now),
             (Self::Member(member), Disconnected(conn)) => member.disconnected(machine, conn),
+            (driver, Overdue(lost)) => driver.member_mut().lose_connections(machine, &lost),
             (Self::Standalone(server), Connect(socket, request)) => server.connect(machine, &socket, &request, now),
             (Self::Standalone(server), Requests(mut requests)) => server.requests(machine, &mut requests, now),
             (Self::Standalone(server), Disconnected(conn)) => server.disconnected(machine, conn),

@@ -137,15 +137,13 @@ pub(crate) fn load_with(store: &Store, can_be_repaired: bool) -> Stored<Loaded> 
     checked(loaded)
 }
 
-/// Like [`load_with`], at the start of a process.
-pub(crate) fn load_at_start(store: &Store, others: Others) -> Stored<Loaded> {
-    checked(zebu_recovery::start(
-        store,
-        &Settings::default(),
-        RECENT_COUNT,
-        others,
-        drop,
-    )?)
+/// Like [`load_with`], at the start of a process. A standalone server has no `others`.
+pub(crate) fn load_at_start(store: &Store, others: Option<Others>) -> Stored<Loaded> {
+    let settings = Settings::default();
+    checked(match others {
+        Some(others) => zebu_recovery::start(store, &settings, RECENT_COUNT, others, drop)?,
+        None => zebu_recovery::start_standalone(store, &settings, RECENT_COUNT, drop)?,
+    })
 }
 
 fn checked(loaded: Loaded) -> Stored<Loaded> {

@@ -32,12 +32,20 @@ impl World {
         saved.unwrap_or(Ok(())).or_else(|error| self.died(side, &error))
     }
 
+    pub(super) fn purge(&mut self, index: usize) -> Outcome<()> {
+        let side = self.side(index);
+        let purged = self.process_of(side).map(|process| process.machine.store.purge(1));
+        purged.transpose().map(drop).or_else(|error| self.died(side, &error))
+    }
+
     pub(super) fn check_refusal(&self, index: usize, mismatch: Mismatch) -> Outcome<()> {
         let Server { sid, private, .. } = &self.servers[index];
         let is_given_up = |zxid| private.has_damage && self.checker.may_insist_after.is_some_and(|end| zxid > end);
         let is_lacking =
             matches!(mismatch, Mismatch::Lacks(zxid) if self.checker.has_had_empty_leader || is_given_up(zxid));
-        match private.has_other_history || is_lacking {
+        // A Java leader does not show its proposals. While it cannot commit them, a learner that has them can only wait.
+        let is_waiting = matches!(mismatch, Mismatch::Ahead(zxid) if zxid > self.checker.state().0);
+        match private.has_other_history || is_lacking || is_waiting {
             true => Ok(()),
             false => Err(self.violation(format!("server {sid} refuses its own ensemble: {mismatch:?}"))),
         }
@@ -64,15 +72,7 @@ impl Ensemble {
     /// # Errors
     /// If the disk fails.
     pub fn purge(&mut self, index: usize) -> Result<(), Violation> {
-        let side = self.world.side(index);
-        let purged = self
-            .world
-            .process_of(side)
-            .map(|process| process.machine.store.purge(1));
-        purged
-            .transpose()
-            .map(|_| ())
-            .or_else(|error| self.world.died(side, &error))
+        self.world.purge(index)
     }
 
     /// Returns the identity that a running server shows to the others.

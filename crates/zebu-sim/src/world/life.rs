@@ -176,6 +176,8 @@ impl World {
                 self.act(self.side(index), Member::begin)?;
                 self.check_logged_config(index)
             }
+            // A prepared directory may be damaged where no quorum can repair it. The server then refuses to start.
+            Err(error) if !self.is_checked && error.damaged_file().is_some() => Ok(()),
             Err(error) => self.disk_failed(index, &error),
         }
     }
@@ -186,6 +188,9 @@ impl World {
         let server = &mut self.servers[index];
         (server.was_trusted, server.process) = (true, Some(process));
         self.report.starts += 1;
+        if !self.is_checked {
+            return self.pass(self.side(index), |_, _| Ok(()));
+        }
         let restarted = self.checker.restarted_alone(server.sid, last, state);
         self.note_reign(index, Epoch(0));
         self.note_source(index, Epoch(0));

@@ -237,14 +237,15 @@ impl World {
             1 => led_since,
             _ => led_since + self.sync_limit_ms() + GRACE_MS,
         };
+        let started_at = started_at.max(self.lifetimes.unled_at);
         for (session, open) in self.checker.open_sessions() {
             let packets = || self.lifetimes.packets_of(*session).map(|(_, packet)| packet);
             // The commit of a request counts as its answer, which may have been lost with the connection.
             let answers_count_until = packets().map(|packet| self.answers_count_until(packet)).max();
             let written_at = open.written_at.min(answers_count_until.unwrap_or(u64::MAX));
-            let restarted_at = self.lifetimes.unled_at.max(started_at).max(written_at);
+            let restarted_at = started_at.max(written_at);
             let is_over = |end: u64| self.now > end + TICK_MS + NEWS_MS;
-            if !is_over(restarted_at + open.timeout_ms) || !is_over(self.lifetimes.unled_at + TIMEOUT_MS_MIN) {
+            if !is_over(restarted_at + open.timeout_ms) || !is_over(started_at + TIMEOUT_MS_MIN) {
                 continue;
             }
             let end = packets().map(|packet| self.kept_until(packet, restarted_at)).max();
@@ -317,13 +318,15 @@ impl World {
             .lifetimes
             .packets_of(close.session)
             .any(|(conn, packet)| *conn > close.conn || *conn < close.conn && packet.at >= close.opened_at);
+        // A leader with a full disk records moves late, which ends the right of a connection to be held.
+        let exhausted_until = self.servers.iter().map(|server| server.exhausted_until).max();
         let could_be_held = self.plan.hold_clients_ms > 0
             && server.source.is_current
             && self
                 .lifetimes
                 .unvouched_at
                 .max(server.reloaded_at)
-                .max(server.exhausted_until)
+                .max(exhausted_until.unwrap_or(0))
                 <= close.served_since;
         self.checker.is_open(close.session)
             && server.generation == close.server.generation

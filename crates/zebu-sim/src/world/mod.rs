@@ -2,6 +2,7 @@
 
 mod clients;
 mod damage;
+pub mod directories;
 mod disasters;
 mod early_elections;
 mod election;
@@ -34,7 +35,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use zebu_member::{LogLimit, Route};
-use zebu_node::{Arena, ConnId, Loss};
+use zebu_node::{Arena, ConnId};
 use zebu_proto::quorum::{ConfigVersion, QuorumConfig};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_store::StoreError;
@@ -235,8 +236,6 @@ enum Event {
         side: Side,
         interval_ms: u64,
     },
-    /// The node thread learns which connections the watchdog has closed.
-    Overdue(Side, Vec<(ConnId, Loss)>),
     /// A server processes its input.
     Turn(Side),
     /// A message between a client and a server. Messages to clients include the server's epoch.
@@ -317,6 +316,8 @@ pub(crate) struct World {
     /// Number of calls into members so far.
     acts: u64,
     checker: Checker,
+    /// The checker knows one history from its beginning. It is left out where servers start with prepared directories.
+    is_checked: bool,
     report: Report,
     is_healed: bool,
     /// Whether clients are still sending requests.
@@ -391,6 +392,7 @@ impl World {
             has_flapping_link: false,
             acts: 0,
             checker: Checker::default(),
+            is_checked: true,
             report: Report::default(),
             is_healed: false,
             has_clients: true,
@@ -699,7 +701,6 @@ impl World {
             | Event::ReadLog(side, ..)
             | Event::Lost(_, side)
             | Event::Watchdog { side, .. }
-            | Event::Overdue(side, _)
             | Event::Dial { from: side, .. } => Some(side.server),
             Event::Piece(id) => self.conns.get(id).map(|link| link.leader.server),
             Event::ClientSends(conn, _) => self.lines.get(conn).map(|line| line.server.server),
@@ -745,10 +746,6 @@ impl World {
                 Ok(())
             }),
             Event::Watchdog { side, interval_ms } => self.enforce_deadlines(side, interval_ms),
-            Event::Overdue(side, overdue) => self.act(side, |member, machine| {
-                member.lose_connections(machine, &overdue);
-                Ok(())
-            }),
             Event::Turn(side) => self.turn(side),
             Event::Piece(id) => {
                 self.piece(id);

@@ -293,7 +293,7 @@ impl World {
 
 /// Handles a client's requests. A read is answered immediately if no earlier request is in progress. All other requests
 /// are returned, for the server's protocol code.
-fn receive(machine: &mut Machine, socket: &Socket, frames: Vec<u8>, now: Now) -> Option<ClientEvent> {
+pub(super) fn receive(machine: &mut Machine, socket: &Socket, frames: Vec<u8>, now: Now) -> Option<ClientEvent> {
     let session = socket.handle()?;
     if !session.touch(now.mono) {
         // The session is being closed. Drop its requests; the client will notice when the connection closes.

@@ -35,7 +35,7 @@ impl World {
             && self.random.once_in(2)
     }
 
-    fn schedule_turn(&mut self, side: Side) {
+    pub(super) fn schedule_turn(&mut self, side: Side) {
         let Some(process) = self.process_of(side) else { return };
         if !std::mem::replace(&mut process.is_turn_due, true) {
             let delay = match self.random.once_in(2) {

@@ -165,6 +165,10 @@ impl World {
         if let Some(last) = resumed_at {
             self.check_resumed(side, last)?;
         }
+        if done.is_err() {
+            // The clients learn of the end only after the last output, whose time includes the work that was interrupted.
+            self.stalls_end = self.stalls_end.max(self.now + busy_ms);
+        }
         match (done, stop) {
             (Ok(()), _) => Ok(()),
             (Err(Stopped), Some(Stop::Disk(error))) => self.died(side, &error),
@@ -271,6 +275,7 @@ impl World {
                 self.servers[index].reloaded_at = self.now;
                 self.report.reloads += 1;
             }
+            _ if !self.is_checked => {}
             Step::Refused(mismatch) => return self.check_refusal(index, mismatch),
             Step::Damaged { has_lost_promise } => return self.check_damage_found(index, has_lost_promise),
             Step::TreeFinding(finding) => return self.check_tree_finding(index, finding),
@@ -482,7 +487,7 @@ impl World {
             Ok(None) => Ok(()),
             Ok(Some(zxid)) => {
                 self.report.own_snapshots += 1;
-                match zxid.counter() == 0 || self.checker.committed().binary_search(&zxid).is_ok() {
+                match !self.is_checked || zxid.counter() == 0 || self.checker.committed().binary_search(&zxid).is_ok() {
                     true => Ok(()),
                     false => Err(self.violation(format!("a fresh snapshot ends with {zxid}, which is not committed"))),
                 }

@@ -4,6 +4,7 @@
 use zebu_node::{Connection as _, Loss};
 
 use super::*;
+use crate::server::ClientEvent;
 
 impl World {
     /// Closes the overdue connections of a process, and schedules the next round.
@@ -39,7 +40,11 @@ impl World {
             overdue.iter().for_each(|(conn, _)| machine.outbox.end(*conn));
             Ok(())
         })?;
-        self.at(0, Event::Overdue(side, overdue));
+        // A real node thread takes the events of the ensemble before those of clients.
+        if let Some(process) = self.process_of(side) {
+            process.queue.push_front(ClientEvent::Overdue(overdue));
+        }
+        self.schedule_turn(side);
         Ok(())
     }
 }

@@ -71,6 +71,51 @@ fn a_hold_ends_on_time_while_the_disk_hangs_in_an_election() {
     holds(patient(5), scenario, &[Bug::DeadlinesAwaitNodeThread]);
 }
 
+/// The observer notices nothing, so only its lease ends the connection, long after its master has given up on it.
+#[test]
+fn a_session_outlives_the_lease_of_a_blocked_observer_behind_a_master() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let client = holder(&mut ensemble, 3, 30_000)?;
+        // Just before its next ping.
+        ensemble.run_for(9000)?;
+        ensemble.block_node_thread(3, 40_000);
+        ensemble.run_for(27_100)?;
+        require!(!ensemble.is_connected(client) && ensemble.has_node(0, "/lock"));
+        ensemble.recover().map(drop)
+    };
+    let plan = Plan {
+        observers: 1,
+        has_observer_masters: true,
+        ..plan(3)
+    };
+    holds(plan, scenario, &[]);
+}
+
+/// Without records of moves, the old server keeps the abandoned connection, and reports its last packet as new activity.
+#[test]
+fn a_late_packet_on_an_abandoned_connection_does_not_cost_a_session_its_grace() {
+    let scenario = |seed, plan| {
+        let mut ensemble = Ensemble::serving(seed, plan)?;
+        let leader = ensemble.leader()?;
+        let client = holder(&mut ensemble, (leader + 1) % 5, 3000)?;
+        ensemble.delay_line(client, 400);
+        ensemble.ask(client, &[Op::Get("/none")]);
+        ensemble.go(client, (leader + 2) % 5);
+        ensemble.run_for(800)?;
+        assert!(ensemble.is_connected(client));
+        ensemble.stall_links((leader + 2) % 5, 4800);
+        ensemble.run_for(3500)?;
+        require!(!ensemble.is_connected(client) && ensemble.has_node(leader, "/lock"));
+        ensemble.recover().map(drop)
+    };
+    let plan = Plan {
+        hold_clients_ms: 0,
+        ..patient(5)
+    };
+    holds(plan, scenario, &[]);
+}
+
 /// The holder is cut off with the leader. A successor that has restarted knows of the silence only from its voter.
 #[test]
 fn timeouts_start_after_an_early_election_when_java_would_have_elected() {

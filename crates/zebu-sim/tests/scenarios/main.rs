@@ -25,6 +25,7 @@ macro_rules! require_eq {
 
 mod contact;
 mod damage;
+mod directories;
 mod disks;
 mod early;
 mod ensembles;

@@ -1,0 +1,52 @@
+//! Counts the outcomes of many trials.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::{Outcome, Trial, Verdict};
+
+/// How many trials have had each outcome. Prints as a table.
+#[derive(Debug, Default)]
+pub struct Census(BTreeMap<Outcome, Row>);
+
+#[derive(Debug)]
+struct Row {
+    trials: u64,
+    /// How many of them Java would serve with all znodes.
+    with_java: u64,
+    /// The lowest number of these trials.
+    first: u64,
+}
+
+impl Census {
+    /// Counts the trial with this number.
+    pub fn add(&mut self, number: u64, verdict: Verdict) {
+        let row = self.0.entry(verdict.outcome).or_insert(Row {
+            trials: 0,
+            with_java: 0,
+            first: number,
+        });
+        row.trials += 1;
+        row.with_java += u64::from(verdict.has_java_all);
+        row.first = row.first.min(number);
+    }
+}
+
+impl fmt::Display for Census {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(formatter, "outcome               trials  Java has all  first")?;
+        for (
+            outcome,
+            Row {
+                trials,
+                with_java,
+                first,
+            },
+        ) in &self.0
+        {
+            let (outcome, trial) = (format!("{outcome:?}"), Trial::numbered(*first));
+            writeln!(formatter, "{outcome:20} {trials:7} {with_java:13}  {first}: {trial:?}")?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,211 @@
+//! Starts an ensemble on prepared directories, and says what an operator sees.
+
+use super::kinds::{Directory, Kind, Library};
+use super::site::{Site, Znodes, znodes_of};
+use crate::world::World;
+use crate::{Plan, Random, Violation, without_panic};
+
+/// The time between two starts. Two servers can elect a leader in it.
+const GAP_MS: u64 = 1500;
+/// Enough for all voters to elect a leader, also after they have shunned one.
+const SETTLE_MS: u64 = 12_000;
+
+/// In which order the voters are started.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Order {
+    /// At the same moment.
+    Together,
+    /// One after the other, by index.
+    InTurn([usize; 3]),
+}
+
+impl Order {
+    /// All orders.
+    pub const ALL: [Self; 7] = [
+        Self::Together,
+        Self::InTurn([0, 1, 2]),
+        Self::InTurn([0, 2, 1]),
+        Self::InTurn([1, 0, 2]),
+        Self::InTurn([1, 2, 0]),
+        Self::InTurn([2, 0, 1]),
+        Self::InTurn([2, 1, 0]),
+    ];
+}
+
+/// The shape of the ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// Three equal voters.
+    Plain,
+    /// There is also an observer, which runs from the beginning.
+    Observer(Kind),
+    /// The first voter has the weight 0.
+    Weightless,
+    /// The last voter, which wins among equals, runs Java.
+    JavaVoter,
+}
+
+/// One start of an ensemble.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trial {
+    /// The directories of the voters.
+    pub kinds: [Kind; 3],
+    /// The order of their starts.
+    pub order: Order,
+    /// The shape of the ensemble.
+    pub setting: Setting,
+}
+
+/// What an ensemble does once it has settled, from best to worst.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Outcome {
+    /// All members serve, with every znode that any of them had.
+    AllServe,
+    /// A quorum serves. The others stay out, and none of them has a znode that is not served.
+    NeedlesslyOut,
+    /// A quorum serves. A member with other znodes stays out.
+    OtherDataOut,
+    /// Nobody serves, and no directory has the znodes of all others.
+    NoneServesOfSeveral,
+    /// Nobody serves, although one directory has the znodes of all others.
+    NoneServesOfOne,
+    /// Nobody serves, although no directory has a znode.
+    NoneServesOfBlanks,
+    /// A quorum serves the history from which a survivor has gone on. That voter stays out.
+    SurvivorOut,
+    /// A quorum serves a tree without znodes. A member that has some stays out.
+    BlankServes,
+    /// A zebu member serves without a znode that it had.
+    Lost,
+}
+
+/// The result of a [`Trial`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Verdict {
+    /// What zebu does.
+    pub outcome: Outcome,
+    /// Whether the winner of an election among Java servers has the znodes of all others.
+    pub has_java_all: bool,
+}
+
+impl Trial {
+    /// The number of plain trials: all combinations, in all orders.
+    pub const PLAIN: u64 = (Kind::ALL.len().pow(3) * Order::ALL.len()) as u64;
+
+    /// Returns the trial with this number. The plain ones come first, and all later ones are drawn with the other settings.
+    #[must_use]
+    pub fn numbered(number: u64) -> Self {
+        let mut rest = if number < Self::PLAIN {
+            number
+        } else {
+            Random::new(number).next()
+        };
+        let mut digit = |base: usize| {
+            let digit = rest % base as u64;
+            rest /= base as u64;
+            usize::try_from(digit).unwrap_or(0)
+        };
+        let order = Order::ALL[digit(Order::ALL.len())];
+        let [first, second, third, fourth] = [(); 4].map(|()| Kind::ALL[digit(Kind::ALL.len())]);
+        let (third, setting) = match digit(4) {
+            _ if number < Self::PLAIN => (third, Setting::Plain),
+            0 => (third, Setting::Observer(fourth)),
+            1 => (third, Setting::Weightless),
+            2 => (Kind::Java, Setting::JavaVoter),
+            _ => (Kind::JavaBehind, Setting::JavaVoter),
+        };
+        let kinds = [first, second, third];
+        Self { kinds, order, setting }
+    }
+
+    /// Starts the servers, and waits until they have settled.
+    ///
+    /// # Errors
+    /// If a server fails, or complains of another one's messages.
+    pub fn run(self, library: &Library, is_traced: bool) -> Result<Verdict, Violation> {
+        let mut plan = Plan {
+            is_traced,
+            ..Plan::default()
+        };
+        let mut kinds = self.kinds.to_vec();
+        match self.setting {
+            Setting::Observer(kind) => kinds.push(kind),
+            Setting::Weightless => plan.groups = &[&[0, 1, 1]],
+            Setting::Plain | Setting::JavaVoter => {}
+        }
+        plan.observers = kinds.len() - 3;
+        let directories = Vec::from_iter(kinds.iter().enumerate().map(|(index, kind)| library.get(*kind, index)));
+        let files = Vec::from_iter(directories.iter().map(|directory| &directory.files));
+        let Site(mut world) = Site::new(1000, plan, &files);
+        without_panic(|| self.settle(&mut world))?;
+        Ok(Verdict {
+            outcome: outcome(&world, &kinds, &directories),
+            has_java_all: has_all(&self.winner_with_java(&directories).znodes, &directories),
+        })
+    }
+
+    fn settle(self, world: &mut World) -> Result<(), Violation> {
+        if self.setting == Setting::JavaVoter {
+            let private = &mut world.servers[2].private;
+            (private.must_be_java, private.has_damage) = (true, false);
+        }
+        let (order, gap_ms) = match self.order {
+            Order::Together => ([0, 1, 2], 0),
+            Order::InTurn(order) => (order, GAP_MS),
+        };
+        (3..world.servers.len()).try_for_each(|observer| world.start(observer))?;
+        for index in order {
+            world.run_for(gap_ms)?;
+            world.start(index)?;
+        }
+        let end = world.now + SETTLE_MS;
+        while world.now < end && !world.all_serve() {
+            world.run_for(250)?;
+        }
+        Ok(())
+    }
+
+    /// Java elects the best of the first quorum that runs, and knows nothing of different histories.
+    fn winner_with_java<'d>(self, directories: &[&'d Directory]) -> &'d Directory {
+        let electors = match (self.order, self.setting) {
+            (_, Setting::Weightless) => vec![1, 2],
+            (Order::Together, _) => vec![0, 1, 2],
+            (Order::InTurn(order), _) => order[..2].to_vec(),
+        };
+        let winner = electors
+            .into_iter()
+            .max_by_key(|index| (directories[*index].rank, *index));
+        directories[winner.unwrap_or(0)]
+    }
+}
+
+fn has_all(znodes: &Znodes, directories: &[&Directory]) -> bool {
+    directories.iter().all(|directory| directory.znodes.is_subset(znodes))
+}
+
+fn outcome(world: &World, kinds: &[Kind], directories: &[&Directory]) -> Outcome {
+    let served = Vec::from_iter(world.servers.iter().map(|server| {
+        let process = server.process.as_ref()?;
+        process.machine.serving.map(|_| znodes_of(process.tree()))
+    }));
+    let Some(znodes) = served.iter().flatten().next() else {
+        return match directories.iter().find(|best| has_all(&best.znodes, directories)) {
+            Some(best) if best.znodes.is_empty() => Outcome::NoneServesOfBlanks,
+            Some(_) => Outcome::NoneServesOfOne,
+            None => Outcome::NoneServesOfSeveral,
+        };
+    };
+    let of_member = |index: usize| {
+        let own = &directories[index].znodes;
+        let has_more = |than: &Znodes| !own.is_subset(than);
+        match &served[index] {
+            Some(served) if has_more(served) && !world.servers[index].private.is_java => Outcome::Lost,
+            Some(_) => Outcome::AllServe,
+            None if !has_more(znodes) => Outcome::NeedlesslyOut,
+            None if znodes.is_empty() => Outcome::BlankServes,
+            None if kinds[index] == Kind::Survivor && index < 3 && znodes.is_subset(own) => Outcome::SurvivorOut,
+            None => Outcome::OtherDataOut,
+        }
+    };
+    (0..served.len()).map(of_member).max().unwrap_or(Outcome::AllServe)
+}
