@@ -133,11 +133,6 @@ impl Machine {
                     self.disk.damage(&path, |file| *file = bytes);
                 }
             }
-            // A real Java server also keeps a record too many right after the tree that it has received. No leader can avoid
-            // that, because `wanted` is a committed transaction, so the simulated one is spared this fault of its own.
-            _ if self.is_java && wanted.counter() != 0 && self.store.has_snapshot(wanted)? => {
-                return cut_files(&self.store, wanted, old);
-            }
             _ if self.is_java || self.bug == Some(Bug::FirstRecordSurvivesTruncation) => {
                 match self.first_logged_from(wanted)? {
                     Some(first) if first != wanted => cut_files(&self.store, first, old)?,

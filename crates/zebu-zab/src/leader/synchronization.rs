@@ -118,7 +118,9 @@ impl Leader {
         let is_observer = learner.is_observer;
         learner.history_end = self.history.last();
         learner.history_sent_at = now;
-        if let Some(sid) = learner.sid.filter(|sid| self.members.is_voter(*sid)) {
+        // A former voter's entry must not outlast a later synchronization, which may be a snapshot.
+        let is_tracked = |sid: &Sid| self.members.is_voter(*sid) || self.logged_after.contains_key(sid);
+        if let Some(sid) = learner.sid.filter(is_tracked) {
             self.logged_after.insert(sid, learner.history_end);
         }
         let mut newest = None;
