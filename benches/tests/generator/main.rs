@@ -44,7 +44,8 @@ fn of(server: SocketAddr, op: &str, extent: Extent) -> Load {
     Load {
         connector: connector(&[server], None),
         root: "/bench".to_owned(),
-        server_pids: vec![std::process::id()],
+        // The CPU time is read from `/proc`.
+        server_pids: Vec::from_iter(cfg!(target_os = "linux").then(std::process::id)),
         connections: 3,
         outstanding: 20,
         rate: None,
@@ -116,7 +117,7 @@ fn a_bounded_run_sends_exactly_its_operations() {
         assert_eq!(outcome.load, op);
         assert!(outcome.ops_per_second > 0.0);
         assert!(outcome.latency_us.p50 <= outcome.latency_us.max);
-        assert!(outcome.server_cpu_us_per_op.is_some());
+        assert_eq!(outcome.server_cpu_us_per_op.is_some(), cfg!(target_os = "linux"));
         // Setup creates the parent, and in it either ten keys or a parent for each of the three connections.
         let creates = if op == "create" { 3 + 1000 } else { 10 };
         assert_eq!(server.creates(), 1 + creates, "{op}");

@@ -30,6 +30,7 @@ const KEPT_BYTES_MAX: usize = 80 << 10;
 
 static IS_TIGHT: AtomicBool = AtomicBool::new(false);
 /// Whether the process was started with huge pages.
+#[cfg(target_os = "linux")]
 static HAD_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
 
 unsafe extern "C" {

@@ -180,7 +180,7 @@ async fn connect_to(address: SocketAddr, prepare: impl Fn(&TcpSocket) -> io::Res
 mod tests {
     use std::net::TcpListener;
 
-    use zebu_testkit::ports::{firewalled, refusing};
+    use zebu_testkit::ports::{firewalled, own_or_localhost, refusing};
 
     use super::*;
     use crate::names::Names;
@@ -203,7 +203,7 @@ mod tests {
     #[tokio::test]
     async fn the_first_address_that_answers_is_taken() {
         let dead = place(refusing());
-        let listener = TcpListener::bind("127.91.0.2:0").unwrap();
+        let listener = TcpListener::bind((own_or_localhost([127, 91, 0, 2]), 0)).unwrap();
         let alive = place(listener.local_addr().unwrap());
         let unknown = HostPort::new("no such name", 1);
         let dialled = dial(&[dead.clone(), unknown.clone(), alive.clone()])
@@ -219,8 +219,12 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+    )]
     async fn an_unresponsive_address_does_not_block_other_addresses_of_the_host() {
-        let listener = TcpListener::bind("127.91.0.2:0").unwrap();
+        let listener = TcpListener::bind((own_or_localhost([127, 91, 0, 2]), 0)).unwrap();
         let alive = listener.local_addr().unwrap();
         let (silent, _open) = firewalled();
         let name = HostPort::new("zk1", 1);
@@ -229,6 +233,10 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+    )]
     async fn a_server_that_opens_its_port_late_is_reached_though_another_address_is_silent() {
         let late = place(refusing());
         let address = SocketAddr::new(late.host.parse().unwrap(), late.port);
@@ -257,6 +265,10 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        ignore = "Linux: other kernels refuse such a connection themselves"
+    )]
     async fn a_socket_is_never_connected_with_itself() {
         let own = place(refusing());
         let address = SocketAddr::new(own.host.parse().unwrap(), own.port);

@@ -68,6 +68,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
     fn the_cpu_time_of_a_missing_process_is_an_error() {
         assert!(process_micros(std::process::id()).is_ok());
         let error = process_micros(u32::MAX).unwrap_err().to_string();

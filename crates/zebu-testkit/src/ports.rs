@@ -5,6 +5,7 @@
 //! client before the server binds it, or while the server is down.
 
 use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::process;
 use std::sync::atomic::{AtomicU16, Ordering};
@@ -63,8 +64,17 @@ pub fn loopback(port: u16) -> SocketAddr {
     SocketAddr::from((Ipv4Addr::LOCALHOST, port))
 }
 
+/// Returns `ip` if this machine has that address, and otherwise 127.0.0.1. Linux has all of 127.0.0.0/8, but macOS does not.
+pub fn own_or_localhost(ip: impl Into<Ipv4Addr>) -> Ipv4Addr {
+    let ip = ip.into();
+    match TcpListener::bind((ip, 0)) {
+        Err(error) if error.kind() == ErrorKind::AddrNotAvailable => Ipv4Addr::LOCALHOST,
+        _ => ip,
+    }
+}
+
 /// Returns an address that does not respond, as if a firewall were dropping its packets, until the second value is
-/// dropped. This is simulated with a listening socket whose one-entry accept queue is already full.
+/// dropped. This is simulated with a listening socket whose one-entry accept queue is already full, and needs Linux.
 #[allow(clippy::unwrap_used, reason = "a failure fails the calling test")]
 pub fn firewalled() -> (SocketAddr, impl Sized) {
     let socket = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
@@ -78,7 +88,8 @@ pub fn firewalled() -> (SocketAddr, impl Sized) {
 /// Returns an address that refuses connections.
 #[allow(clippy::unwrap_used, reason = "a failure fails the calling test")]
 pub fn refusing() -> SocketAddr {
-    TcpListener::bind("127.91.0.1:0").unwrap().local_addr().unwrap()
+    let listener = TcpListener::bind((own_or_localhost([127, 91, 0, 1]), 0));
+    listener.unwrap().local_addr().unwrap()
 }
 
 /// Returns the first port of the next block of `count` consecutive ports to try. The search starts at a block derived

@@ -12,7 +12,6 @@ use std::process::{Command, ExitCode};
 
 use clap::Args;
 use rustix::process::{Gid, Uid, geteuid};
-use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
 use zebu_proto::text;
 use zebu_server::config::image::{Dialect, Plan, Reads, Volumes, without_windows_marks};
 
@@ -381,10 +380,23 @@ impl Account {
         let mut groups = rustix::process::getgroups()?;
         groups.retain(|group| !group.is_root());
         groups.extend(self.other_groups.iter().copied().map(Gid::from_raw));
-        set_thread_groups(&groups)?;
-        set_thread_res_gid(group, group, group)?;
-        Ok(set_thread_res_uid(user, user, user)?)
+        set_thread_ids(user, group, &groups)
     }
+}
+
+#[cfg(target_os = "linux")]
+fn set_thread_ids(user: Uid, group: Gid, groups: &[Gid]) -> io::Result<()> {
+    use rustix::thread::{set_thread_groups, set_thread_res_gid, set_thread_res_uid};
+
+    set_thread_groups(groups)?;
+    set_thread_res_gid(group, group, group)?;
+    Ok(set_thread_res_uid(user, user, user)?)
+}
+
+/// The images run only on Linux. Elsewhere, refusing is safer than staying root.
+#[cfg(not(target_os = "linux"))]
+fn set_thread_ids(_user: Uid, _group: Gid, _groups: &[Gid]) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 #[cfg(test)]

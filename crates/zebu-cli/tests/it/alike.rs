@@ -132,6 +132,7 @@ fn with_json_every_failure_is_one_document() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `script` of util-linux")]
 fn json_on_a_terminal_is_valid_and_has_no_control_characters() {
     let server = Serving::start(serve());
     let terminal = Terminal::new(server.address());
@@ -240,6 +241,7 @@ fn second_server_is_refused_wherever_it_stands() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `script` of util-linux")]
 fn shell_answers_and_shows_events_on_a_dumb_terminal() {
     let server = Serving::start(serve());
     let terminal = Terminal::new(server.address());

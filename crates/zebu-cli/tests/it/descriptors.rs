@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use crate::serving::Serving;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 fn server_raises_its_soft_descriptor_limit_to_the_hard_limit() {
     let mut command = Command::new("sh");
     // Lower the soft limit on open files first. It may already be high on this system, and the test would then prove

@@ -109,6 +109,7 @@ fn status_at_the_admin_port_says_so() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `script` of util-linux")]
 fn zkcli_gives_hints_to_a_person_but_not_to_a_script() {
     let (_server, terminal) = start();
     let line = "zebu shell --zkcli put /a b";
@@ -118,6 +119,7 @@ fn zkcli_gives_hints_to_a_person_but_not_to_a_script() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `script` of util-linux")]
 fn zkcli_announces_its_connection_once_on_a_terminal() {
     let (_server, terminal) = start();
     let text = terminal.ok("printf 'ls /\\nquit\\n' | TERM=dumb script -qec 'zebu shell --zkcli' /dev/null");
@@ -185,6 +187,7 @@ fn start_script_reports_a_no_break_space_in_java_env() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `timeout` of coreutils")]
 fn member_on_a_loopback_address_is_named_by_all_who_are_asked() {
     let (first, terminal) = (free_ports(3).unwrap(), Terminal::new(""));
     let [client, quorum, election] = [first, first + 1, first + 2];

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 use crate::serving::{PATIENCE, Serving, end_of, serve, terminate};
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs /dev/full")]
 fn server_runs_when_its_log_cannot_be_written() {
     let mut command = serve();
     command.stderr(fs::File::create("/dev/full").unwrap());

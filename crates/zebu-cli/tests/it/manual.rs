@@ -23,6 +23,7 @@ fn man_writes_pages_or_names_the_directory() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: the bash of macOS is too old")]
 fn bash_completes_an_option() {
     let script = r#". <("$0" completions bash); COMP_WORDS=(zebu serve --rea) COMP_CWORD=2
         _zebu zebu --rea serve; echo "${COMPREPLY[@]}""#;

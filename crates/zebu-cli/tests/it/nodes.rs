@@ -19,6 +19,7 @@ pub(crate) fn session(server: &Serving) -> Session {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs /dev/full")]
 fn files_become_values_byte_for_byte_and_come_back() {
     let (_server, terminal) = start();
     for content in [
@@ -46,6 +47,7 @@ fn files_become_values_byte_for_byte_and_come_back() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `stat` of coreutils")]
 fn values_pass_through_streams_and_links_and_a_failure_keeps_the_old_one() {
     let (_server, terminal) = start();
     assert_eq!(
@@ -180,6 +182,7 @@ fn watch_can_leave_out_deletes() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `ulimit -v`")]
 fn import_refuses_before_it_writes() {
     let (_server, terminal) = start();
     let export = |nodes: &[(String, usize)]| {

@@ -6,9 +6,10 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, channel};
 use std::thread;
 
-use crate::serving::{PATIENCE, Serving, end_of, serve, serve_to_be_paused, signal, terminate};
+use crate::serving::{PATIENCE, Serving, end_of, serve, signal, terminate};
 
 /// Prints the guard's process id, ignores SIGTERM, and has a child whose parent has ended.
+#[cfg(target_os = "linux")]
 const STUBBORN: &str = "trap '' TERM; (sleep 100 &); echo $PPID; sleep 100";
 
 /// Builds a command for the server from words that are separated by spaces.
@@ -112,7 +113,7 @@ fn lock_has_a_name_for_curator_and_one_for_kazoo_and_waits_for_theirs() {
 #[cfg(target_os = "linux")]
 #[ignore = "long form: waits for timeouts"]
 fn all_processes_of_the_command_end_when_the_lock_is_in_doubt() {
-    let server = Serving::start(serve_to_be_paused());
+    let server = Serving::start(crate::serving::serve_to_be_paused());
     let [mut killed, mut unguarded, mut deleted, mut cut_off] =
         ["a", "b", "c", "d"].map(|name| Script::start(&server, &format!("lock --timeout 10000 /{name}"), STUBBORN));
     let guards = [&killed, &unguarded, &deleted, &cut_off].map(Script::line);

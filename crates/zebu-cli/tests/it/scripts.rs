@@ -155,6 +155,7 @@ impl Drop for Installation {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 fn started_server_is_found_by_its_arguments_and_log_and_keeps_its_audit_trail() {
     let installation = Installation(tempfile::tempdir().unwrap());
     let file = |name| installation.0.path().join(name);

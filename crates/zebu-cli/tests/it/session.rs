@@ -44,7 +44,8 @@ fn holder(server: SocketAddr, timeout_ms: i32) -> Session {
 }
 
 fn session(server: SocketAddr, words: &str) -> Value {
-    let line = format!("ZEBU_AUTH={LOGIN} timeout 60 zebu session {words} --wait --json");
+    let limit = if cfg!(target_os = "linux") { "timeout 60" } else { "" };
+    let line = format!("ZEBU_AUTH={LOGIN} {limit} zebu session {words} --wait --json");
     serde_json::from_str(&Terminal::new(server).ok(&line)).unwrap()
 }
 

@@ -465,7 +465,7 @@ mod tests {
     use std::sync::mpsc::channel;
 
     use parking_lot::Mutex;
-    use zebu_testkit::ports::{firewalled, refusing};
+    use zebu_testkit::ports::{firewalled, own_or_localhost, refusing};
 
     use super::*;
 
@@ -491,12 +491,15 @@ mod tests {
     }
 
     fn leader() -> (HostPort, TcpListener) {
-        let listener = TcpListener::bind("127.91.0.4:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        (HostPort::new("127.91.0.4", port), listener)
+        let listener = TcpListener::bind((own_or_localhost([127, 91, 0, 4]), 0)).unwrap();
+        (place(listener.local_addr().unwrap()), listener)
     }
 
     #[tokio::test]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+    )]
     async fn a_leader_is_reached_at_its_new_address_while_dns_has_the_old_one() {
         let (old, _open) = firewalled();
         let listener = TcpListener::bind(("127.91.0.9", old.port())).unwrap();
@@ -519,7 +522,7 @@ mod tests {
         let names = Names::new(move |_| {
             let _ = asked.send(());
             let _ = answers.lock().recv();
-            Ok(vec![([127, 91, 0, 4], 0).into()])
+            Ok(vec![(own_or_localhost([127, 91, 0, 4]), 0).into()])
         });
         let names = Arc::new(names);
         let routes = [route(1, &[HostPort::new("zk1", leader.port)])];
@@ -532,6 +535,10 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(
+        not(target_os = "linux"),
+        ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+    )]
     async fn an_observer_skips_unresponsive_followers_and_reaches_the_leader() {
         let (leader, _listener) = leader();
         let ((a, _a), (b, _b)) = (firewalled(), firewalled());

@@ -579,6 +579,7 @@ mod tests {
 
     #[tokio::test]
     #[ignore = "long form: waits for timeouts"]
+    #[cfg(target_os = "linux")]
     async fn a_port_that_is_open_at_one_of_its_addresses_has_not_failed() {
         let dir = tempfile::tempdir().unwrap();
         let server = Server::start(Config::for_test(dir.path())).unwrap();

@@ -399,6 +399,10 @@ fn member_without_a_quorum_is_not_ready() {
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 fn observer_names_the_follower_from_which_it_learns() {
     const OBSERVER: usize = 4;
     let port = free_port().unwrap();

@@ -60,6 +60,7 @@ fn check_form(page: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 fn page_has_the_names_of_java_and_escaped_labels() {
     let running = exporter(|_| {});
     let mut client = Session::new(running.address, 30_000);

@@ -106,6 +106,7 @@ fn replies_without_clients_match_java() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 fn replies_with_clients_match_java() {
     let running = start_as_recorded();
     let scenario = scenario(&running);
@@ -143,6 +144,7 @@ fn hash_lists_the_digest_of_every_128th_transaction() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 fn mntr_has_the_keys_of_java() {
     let running = start_as_recorded();
     let scenario = scenario(&running);

@@ -34,7 +34,7 @@ const SLOW: Duration = Duration::from_millis(10);
 const VERY_SLOW: Duration = Duration::from_secs(1);
 
 /// In-memory file systems (`TMPFS_MAGIC`, `RAMFS_MAGIC`). Their files are lost on reboot.
-const IN_MEMORY: [u64; 2] = [0x0102_1994, 0x8584_58f6];
+const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Examines the disks that hold the data directories.
 pub(super) fn examine(config: &Config, findings: &mut Findings) {
@@ -53,7 +53,8 @@ fn room(directory: &Path, config: &Config, findings: &mut Findings) {
         // Ignore a missing directory, because the data directory check reports it.
         return;
     };
-    let kind = rustix::fs::statfs(directory).map(|disk| u64::try_from(disk.f_type).unwrap_or(0));
+    // The field's width and sign differ between systems.
+    let kind = rustix::fs::statfs(directory).map(|disk| i128::from(disk.f_type));
     if kind.is_ok_and(|kind| IN_MEMORY.contains(&kind)) {
         findings.problem(
             AREA,

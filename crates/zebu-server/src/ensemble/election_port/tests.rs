@@ -25,12 +25,12 @@ mod stale_names;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Returns a loopback address that no other program on this machine uses, not even for outgoing connections. A test can
-/// therefore stop a server and open the same port again.
+/// therefore stop a server and open the same port again. macOS has only 127.0.0.1, where that nearly always works.
 fn own_ip() -> Ipv4Addr {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed) * 64 + std::process::id() % 64;
     let [_, a, b, c] = (number % 0x3f_ffff + 0x40_0001).to_be_bytes();
-    Ipv4Addr::new(127, a, b, c)
+    zebu_testkit::ports::own_or_localhost([127, a, b, c])
 }
 
 async fn patient<T>(what: &str, wait: impl Future<Output = T>) -> T {
@@ -254,6 +254,7 @@ fn connections(accepted_by: &[SocketAddr]) -> usize {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 async fn both_servers_can_send_whichever_connects_first() {
     for first in [1, 2] {
         let second = 3 - first;
@@ -270,6 +271,7 @@ async fn both_servers_can_send_whichever_connects_first() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 async fn simultaneous_connects_leave_one_connection_per_pair() {
     let mut plan = Plan::new(3);
     let mut servers: Vec<_> = (1..=3).map(|sid| plan.start(sid)).collect();
@@ -296,6 +298,7 @@ async fn simultaneous_connects_leave_one_connection_per_pair() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
 async fn a_restarted_server_receives_the_latest_notification() {
     for restarted in [1, 2] {
         let other = 3 - restarted;
@@ -705,6 +708,10 @@ async fn reading_from_a_server_pauses_until_its_notifications_are_handled() {
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 async fn multiple_addresses_are_advertised_in_the_second_version_and_all_are_bound() {
     let mut plan = Plan::new(2);
     let listener = plan.listener(1);

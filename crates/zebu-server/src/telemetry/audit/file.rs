@@ -132,6 +132,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs /dev/full")]
     fn lines_that_cannot_be_written_are_counted() {
         let mut file = AuditFile::open(Path::new("/dev/full")).unwrap();
         assert_eq!(file.write(b"one\ntwo\n"), 2);

@@ -403,6 +403,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "Linux: reads /proc")]
     fn spans_name_the_server_and_the_result() {
         let collector = TcpListener::bind(("127.0.0.1", 0)).unwrap();
         let dir = tempfile::tempdir().unwrap();

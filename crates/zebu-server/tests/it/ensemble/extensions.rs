@@ -12,6 +12,10 @@ use crate::extensions::{READS_ONLY, WITH_WRITES, below, check_writes, codes, fla
 const LONG_MS: i32 = 60_000;
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 fn every_member_answers_the_writes_of_local_sessions() {
     let port = free_port().unwrap();
     let mut members = Members::apart(3, 1, move |config| {

@@ -28,6 +28,10 @@ fn confirmations(members: &Members, number: usize) -> u64 {
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 fn reads_on_every_member_see_acknowledged_writes_without_a_transaction() {
     for master_port in [None, Some(free_port().unwrap())] {
         let mut members = Members::apart(3, 1, move |config| {

@@ -12,6 +12,8 @@ mod lists;
 mod local;
 mod measurements;
 pub(crate) mod members;
+// Each member needs a loopback address of its own.
+#[cfg(target_os = "linux")]
 mod observer_masters;
 mod oracle;
 mod protected;

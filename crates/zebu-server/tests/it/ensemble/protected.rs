@@ -48,6 +48,10 @@ fn refuses_plain_text(address: SocketAddr) -> bool {
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 fn all_ports_between_servers_use_tls() {
     let authority = Authority::new();
     let files = authority.issue("127.0.0.1");
@@ -222,6 +226,10 @@ fn authenticate(file: PathBuf, by_learners: bool, by_servers: bool) -> impl Fn(&
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 fn servers_authenticate_on_all_ports_with_tls_and_without() {
     let dir = tempfile::tempdir().unwrap();
     let authority = Authority::new();

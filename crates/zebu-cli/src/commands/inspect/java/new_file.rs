@@ -77,13 +77,12 @@ pub(super) fn with_ending(path: &Path, ending: &str) -> PathBuf {
     name.into()
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 
     /// This test needs a directory that cannot be synced. It uses `/proc/self/fd`, because `fsync` fails there.
     #[test]
-    #[cfg(target_os = "linux")]
     fn copy_on_a_file_system_that_cannot_sync_directories_is_complete() {
         let directory = Path::new("/proc/self/fd");
         assert!(File::open(directory).unwrap().sync_all().is_err());

@@ -24,6 +24,10 @@ async fn call_from(ip: Ipv4Addr, server: &Server, announced: &HostPort) {
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 async fn a_member_is_called_back_at_its_new_address_while_the_old_one_is_silent() {
     let (old, _open) = zebu_testkit::ports::firewalled();
     let (mut plan, new) = (Plan::new(2), own_ip());
@@ -57,6 +61,10 @@ async fn name_of_a_member_that_calls_is_looked_up_while_dns_knows_it() {
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 async fn callers_of_another_ensemble_or_without_the_required_login_leave_no_address() {
     for (host, needs_login, is_seen) in [("zk1", false, true), ("other1", false, false), ("zk1", true, false)] {
         let mut plan = Plan::new(2);
@@ -91,6 +99,10 @@ async fn answer_probe(plan: &mut Plan, host: &str) -> (Server, HostPort, TcpList
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 async fn a_remembered_address_is_used_once_its_server_has_listed_the_member() {
     let (server, _, listener) = answer_probe(&mut Plan::new(2), "zk1").await;
     let (_listener, mut socket) = accept(listener).await;
@@ -99,6 +111,10 @@ async fn a_remembered_address_is_used_once_its_server_has_listed_the_member() {
 }
 
 #[tokio::test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: needs more loopback addresses than 127.0.0.1"
+)]
 async fn a_remembered_address_is_forgotten_if_another_ensemble_has_it() {
     let mut plan = Plan::new(2);
     let (mut server, place, listener) = answer_probe(&mut plan, "other1").await;
