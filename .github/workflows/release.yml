@@ -18,6 +18,9 @@ jobs:
   test:
     uses: ./.github/workflows/test.yml
 
+  nightly:
+    uses: ./.github/workflows/nightly.yml
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
@@ -45,7 +48,6 @@ jobs:
           rustup component add llvm-tools
           apt-get update
           apt-get install --yes --no-install-recommends mmdebstrap podman python3-venv rpm runc
-      - run: cargo xtask dist-test advisories
       - name: Build, with a profile for this machine's program
         shell: bash
         run: |
@@ -53,9 +55,10 @@ jobs:
           grep 'is built with a profile' "$RUNNER_TEMP/dist.log"
       - name: Run the suites against the program that is shipped
         run: |
-          cargo xtask test --no-skips --skip unit --skip long --skip hostile --skip searches --skip advice \
-            --skip format --skip lint \
-            --zebu target/cross/x86_64/x86_64-unknown-linux-gnu/shipped/zebu
+          shipped=target/cross/x86_64/x86_64-unknown-linux-gnu/shipped/zebu
+          cargo xtask test --no-skips --skip unit --skip long --skip searches --skip advice \
+            --skip format --skip lint --zebu "$shipped"
+          cargo xtask test --only room-memory --only kazoo-ensemble --only clickhouse --only packages --zebu "$shipped"
       - uses: actions/upload-artifact@v7
         with:
           name: dist
@@ -66,7 +69,7 @@ jobs:
   # all its files. The job can be repeated after a failure.
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, build]
+    needs: [test, nightly, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:

@@ -1,26 +1,28 @@
 #!/usr/bin/env bash
 #
-# The files of both packages serve, without being installed.
+# unpacked.sh deb|rpm: the files of a package serve, without being installed.
 
 # shellcheck source=dist/tests/common.sh
 . "$(dirname "$0")/common.sh"
 
-dpkg-deb --extract "$DIST"/zebu_*_"$(dpkg --print-architecture)".deb deb
-mkdir rpm
-rpm2archive - <"$(echo "$DIST"/zebu-*."$(uname -m)".rpm)" | tar -xzC rpm
-for root in deb rpm; do
-  grep -x Type=notify $root/usr/lib/systemd/system/zebu.service
-  prints 600 stat -c %a $root/etc/default/zebu-backup
-  configure $root/usr/share/zebu/zoo.cfg
-  ZOO_LOG_DIR=logs serves $root/usr/bin/zkServer.sh --config "$PWD" start-foreground
-done
+root=$1
+if [ "$root" = deb ]; then
+  dpkg-deb --extract "$DIST"/zebu_*_"$(dpkg --print-architecture)".deb deb
+else
+  mkdir rpm
+  rpm2archive - <"$(echo "$DIST"/zebu-*."$(uname -m)".rpm)" | tar -xzC rpm
+fi
+grep -x Type=notify "$root/usr/lib/systemd/system/zebu.service"
+prints 600 stat -c %a "$root/etc/default/zebu-backup"
+configure "$root/usr/share/zebu/zoo.cfg"
+ZOO_LOG_DIR=logs serves "$root/usr/bin/zkServer.sh" --config "$PWD" start-foreground
 
 : a systemd that is too old for the units is named
 mkdir mock
 with_systemd() {
   printf '#!/bin/sh\necho "systemd %s"\n' "$1" >mock/systemctl
   chmod +x mock/systemctl
-  PATH="$PWD/mock:$PATH" deb/usr/lib/zebu/libexec/check-systemd
+  PATH="$PWD/mock:$PATH" "$root/usr/lib/zebu/libexec/check-systemd"
 }
 with_systemd '239 (239-82.el8)'
 with_systemd '252 (252.38-1~deb12u1)'

@@ -1,8 +1,9 @@
 """Uses the console as people do, in a headless Chromium.
 
-Arguments: the accessibility checker axe.min.js, and for each member of an ensemble its server id, the id of its process
-and the ports of its admin server and for clients, as ID:PROCESS:PORT:PORT. The superuser is super:secret. The node /many has
-10,000 children, and /near has 900 kB. If CONSOLE_PICTURES names a folder, screenshots are saved there.
+Arguments: `timed` for the check that measures a time or `untimed` for the others, the accessibility checker axe.min.js, and
+for each member of an ensemble its server id, the id of its process and the ports of its admin server and for clients, as
+ID:PROCESS:PORT:PORT. The superuser is super:secret. The node /many has 10,000 children, and /near has 900 kB.
+If CONSOLE_PICTURES names a folder, screenshots are saved there.
 The program kills the leader. Until then, a client of the leader owns the child of /lock, watches the children of /lock,
 and reads below /markup.
 
@@ -272,10 +273,9 @@ def check_accessibility(browser):
     expect(not findings, "; ".join(findings))
 
 
-def shows_a_new_leader(browser, server, others):
-    browser.run("location.hash = '#/'")
+def kill_leader(server: Server, others: list[Server]) -> int:
+    """Returns the next leader, as soon as the server knows it."""
     old = server.read("status")["leader"]
-    headline(browser, "the headline names the leader", f"Server {old} leads")
     os.kill(next(other.process for other in others if other.id == old), signal.SIGKILL)
     end = time.monotonic() + 30
     new = old
@@ -283,6 +283,14 @@ def shows_a_new_leader(browser, server, others):
         expect(time.monotonic() < end, "no other server leads")
         new = server.read("status")["leader"]
         time.sleep(0.02)
+    return new
+
+
+def shows_a_new_leader(browser, server, others):
+    browser.run("location.hash = '#/'")
+    old = server.read("status")["leader"]
+    headline(browser, "the headline names the leader", f"Server {old} leads")
+    new = kill_leader(server, others)
     elected = time.monotonic()
     headline(browser, "the headline names the new leader", f"Server {new} leads")
     late = time.monotonic() - elected
@@ -302,9 +310,9 @@ def reports_a_lost_connection(browser, server, _others):
 
 
 def main():
-    with open(sys.argv[1], encoding="utf-8") as file:
+    with open(sys.argv[2], encoding="utf-8") as file:
         checker = file.read()
-    servers = [Server(text) for text in sys.argv[2:]]
+    servers = [Server(text) for text in sys.argv[3:]]
     leader = servers[0].read("status")["leader"]
     server = next(server for server in servers if server.id != leader)
     others = [other for other in servers if other is not server]
@@ -343,6 +351,9 @@ def main():
             else:
                 print(f"ok {name} ({time.monotonic() - begin:.1f} s)", flush=True)
 
+        if sys.argv[1] == "timed":
+            check("shows a new leader", shows_a_new_leader, server, others)
+            return
         for run in checks:
             check(run.__name__.replace("_", " "), run, server, others)
         for page, look in accessibility:
@@ -351,7 +362,9 @@ def main():
         with editing.Visit(browser, server, others, LOOKS, check_accessibility) as visit:
             for run in editing.CHECKS:
                 check(run.__name__.replace("_", " "), lambda _browser, run=run: visit.perform(run))
-        for run in [shows_child_watches, shows_a_new_leader, editing.history_outlasts_an_election, reports_a_lost_connection]:
+        check("shows child watches", shows_child_watches, server, others)
+        kill_leader(server, others)
+        for run in [editing.history_outlasts_an_election, reports_a_lost_connection]:
             check(run.__name__.replace("_", " "), run, server, others)
 
 

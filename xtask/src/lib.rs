@@ -1,6 +1,6 @@
 //! Automation for the zebu workspace.
 //!
-//! Start reading at [`steps`], the list of everything that `cargo xtask test` runs. Each module imports only those
+//! Start reading at [`steps`], the list of everything that CI and the nightly run check. Each module imports only those
 //! after it: [`runner`], [`steps`], [`suites`], [`tasks`], [`harness`].
 
 pub mod harness;

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 
 use xtask::harness::launch::{self, Launch};
-use xtask::runner::{self, Selection};
+use xtask::runner::{self, Night, Selection};
 use xtask::suites::clients::{clickhouse, java_clients, kazoo, keeper};
 use xtask::suites::faults::{backup, chaos, crash, leaders, limits, lock, memory, past, room, runbooks, soak};
 use xtask::suites::java::{copies, handover, migration};
@@ -23,8 +23,10 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Run every test: formatting, lints, the workspace's tests, and interop with real clients and servers
+    /// Run the steps of CI: formatting, lints, the workspace's tests, and interop with real clients and servers
     Test(Selection),
+    /// Run the checks that take too long for CI, with new seeds
+    Nightly(Night),
     /// Run kazoo's suite against the Java server and record the tests that pass, as the baseline for zebu
     RecordKazoo(Launch<kazoo::Record>),
     /// Run the Java client test suites against the Java server and record the passing tests as the baseline for zebu
@@ -81,7 +83,7 @@ enum Command {
     Lock(Launch<lock::Options>),
     /// Move, kill, freeze and cut off leaders, and check what their clients notice
     Leaders(Launch<leaders::Options>),
-    /// List the steps of `test`, each with its purpose and requirements
+    /// List the steps of `test` and `nightly`, each with its time, tier, purpose and requirements
     Steps,
 }
 
@@ -89,6 +91,7 @@ fn main() -> ExitCode {
     let workspace = Workspace::locate();
     let outcome = match Arguments::parse().command {
         Command::Test(selection) => runner::test(&workspace, &selection),
+        Command::Nightly(night) => runner::nightly(&workspace, &night),
         Command::Bench(options) => bench::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),
         Command::Ensemble(options) => ensemble::run(&workspace, &options),

@@ -1,12 +1,14 @@
-//! `cargo xtask test`: installs the requirements of the selected steps, runs the steps in order, and reports the
-//! results.
+//! `cargo xtask test` and `cargo xtask nightly`: installs the requirements of the selected steps, runs the steps in order,
+//! and reports the results.
 
 use std::path::PathBuf;
+use std::process::Command;
 use std::sync::LazyLock;
 use std::thread;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
-use clap::Args;
+use clap::{Args, ValueEnum as _};
 use zebu_testkit::workspace::Workspace;
 
 use crate::harness::context::Tally;
@@ -14,7 +16,7 @@ use crate::harness::install::{self, Need};
 use crate::harness::launch;
 use crate::harness::parallel::side_by_side;
 use crate::harness::report::{self, Printing, Progress, Screen, StepReport};
-use crate::steps::{self, Machine, Step};
+use crate::steps::{self, Machine, Part, Step, Tier};
 
 /// Options of `cargo xtask test`.
 #[derive(Args, Clone, Debug, Default)]
@@ -37,6 +39,18 @@ pub struct Selection {
     /// Let the suites run this program, such as the shipped one, instead of the release build
     #[arg(long, value_name = "FILE")]
     pub zebu: Option<PathBuf>,
+    /// First seed for the searches of the nightly steps [default: derived from the commit and the date]
+    #[arg(long, value_parser = clap::value_parser!(u32).range(..=i64::from(SEED_MAX)))]
+    pub seed: Option<u32>,
+}
+
+/// Options of `cargo xtask nightly`.
+#[derive(Args)]
+pub struct Night {
+    /// The parts to run [default: all]
+    parts: Vec<Part>,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 impl Selection {
@@ -51,12 +65,76 @@ const RELEASE_BUILD: &str = "release";
 /// Maximum number of `Machine::Shared` steps that run in parallel.
 const SIDE_BY_SIDE: usize = 3;
 
-/// Runs the selected steps and returns `true` if none failed. Later steps run even if an earlier one fails.
+/// The seeds of a nightly run lie above those that other runs use, and leave room for a search to count upwards.
+const SEED_MIN: u32 = 1_000_000;
+const SEED_MAX: u32 = 1_000_000_000;
+
+/// Runs the steps of CI, or the selected steps of any tier. Returns `true` if none failed.
 ///
 /// # Errors
 /// When the selection names an unknown step or program. Every other error is reported as a failed step.
 pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
-    let mut chosen = choose(&selection.only, &selection.skip)?;
+    let chosen = choose(&[Tier::Ci], &selection.only, &selection.skip)?;
+    let seed = selection.seed.unwrap_or_else(|| seed_of_today(workspace));
+    Ok(run(workspace, chosen, selection, seed)?.iter().all(StepReport::passed))
+}
+
+/// Runs parts of the nightly run. Returns `true` if each selected step has run, and has passed.
+///
+/// # Errors
+/// See [`test()`].
+pub fn nightly(workspace: &Workspace, Night { parts, selection }: &Night) -> Result<bool> {
+    let is_wanted = |part: &&Part| parts.is_empty() || parts.contains(part);
+    let parts = Vec::from_iter(Part::value_variants().iter().filter(is_wanted));
+    let tiers = Vec::from_iter(parts.iter().map(|part| Tier::Nightly(**part)));
+    let chosen = choose(&tiers, &selection.only, &selection.skip)?;
+    let seed = selection.seed.unwrap_or_else(|| seed_of_today(workspace));
+    let hint = format!("The seed is {seed}. To repeat a step: cargo xtask nightly --seed {seed} --only STEP");
+    println!("{hint}");
+    let reports = run(workspace, chosen, selection, seed)?;
+    println!("\n{hint}\n");
+    for part in parts {
+        println!("{part:10} {}", verdict(*part, &reports));
+    }
+    Ok(reports.iter().all(|report| report.passed() && report.lacks.is_none()))
+}
+
+/// Returns the result of a part, which has passed only if all its steps have run.
+fn verdict(part: Part, reports: &[StepReport]) -> String {
+    let (mut failed, mut not_run) = (Vec::new(), Vec::new());
+    for step in steps::STEPS.iter().filter(|step| step.tier == Tier::Nightly(part)) {
+        let report = reports.iter().find(|report| report.name == step.name);
+        match report.filter(|report| report.lacks.is_none()) {
+            Some(report) if report.passed() => {}
+            Some(_) => failed.push(step.name),
+            None => not_run.push(step.name),
+        }
+    }
+    match (failed.is_empty(), not_run.is_empty()) {
+        (true, true) => "passed".to_owned(),
+        (true, false) => format!("not run: {}", not_run.join(", ")),
+        (false, _) => format!("FAILED: {}", failed.join(", ")),
+    }
+}
+
+/// Returns a seed that changes with the commit, and at midnight in UTC.
+fn seed_of_today(workspace: &Workspace) -> u32 {
+    let mut git = Command::new("git");
+    let commit = git.args(["rev-parse", "HEAD"]).current_dir(workspace.root()).output();
+    // Outside of a Git checkout, the date alone gives new seeds.
+    let mut bytes = commit.map(|output| output.stdout).unwrap_or_default();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    bytes.extend((now.as_secs() / (24 * 60 * 60)).to_be_bytes());
+    SEED_MIN + crc32fast::hash(&bytes) % (SEED_MAX - SEED_MIN)
+}
+
+/// Runs the steps, and prints their table. Later steps run even if an earlier one fails.
+fn run(
+    workspace: &Workspace,
+    mut chosen: Vec<&'static Step>,
+    selection: &Selection,
+    seed: u32,
+) -> Result<Vec<StepReport>> {
     let needs: Vec<Need> = chosen.iter().flat_map(|step| step.needs).copied().collect();
     if selection.prepare {
         chosen.retain(|step| step.name == RELEASE_BUILD);
@@ -103,6 +181,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
                 &screen,
                 group,
                 selection.may_skip(),
+                seed,
                 installations + reports.len(),
                 total,
             ));
@@ -110,7 +189,7 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     });
     reports.splice(..0, installation.clone());
     println!("\n{}{}", report::failures(&reports), report::table(&reports).trim_end());
-    Ok(reports.iter().all(StepReport::passed))
+    Ok(reports)
 }
 
 /// Runs a group of steps concurrently. Progress output numbers them starting at `before + 1`, out of `total`.
@@ -119,6 +198,7 @@ fn run_group(
     screen: &Screen,
     group: &[&Step],
     may_skip: bool,
+    seed: u32,
     before: usize,
     total: usize,
 ) -> Vec<StepReport> {
@@ -133,10 +213,13 @@ fn run_group(
                 progress.finish(&format!("    {} skipped: it needs {missing}", step.name));
                 StepReport::skipped(step.name, missing)
             }
-            missing => launch::step(workspace, step.name, &progress, |context| match missing {
-                Some(missing) => bail!("not run, because this is missing: {missing}"),
-                None => (step.run)(context),
-            }),
+            missing => StepReport {
+                recorded_seconds: Some(step.seconds),
+                ..launch::step(workspace, step.name, &progress, |context| match missing {
+                    Some(missing) => bail!("not run, because this is missing: {missing}"),
+                    None => step.run.call(context, seed),
+                })
+            },
         }
     };
     // Run low-priority steps on an extra thread, so that they do not count against the limit on parallel steps.
@@ -164,7 +247,11 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
 /// Prints the list of steps.
 pub fn list() {
     for step in steps::STEPS {
-        println!("{:20} {}", step.name, step.what);
+        let tier = match step.tier {
+            Tier::Ci => "CI".to_owned(),
+            Tier::Nightly(part) => format!("nightly {part}"),
+        };
+        println!("{:20} {} s, {tier}: {}", step.name, step.seconds, step.what);
         match step.machine {
             Machine::Alone(reason) => println!("{:20}   runs alone: {reason}", ""),
             Machine::Shared(reason) => println!("{:20}   can run beside others: {reason}", ""),
@@ -176,7 +263,8 @@ pub fn list() {
     }
 }
 
-fn choose(only: &[String], skip: &[String]) -> Result<Vec<&'static Step>> {
+/// Returns the steps of `tiers`, or the steps in `only` whatever their tier. Nightly steps bring the release build along.
+fn choose(tiers: &[Tier], only: &[String], skip: &[String]) -> Result<Vec<&'static Step>> {
     for name in only.iter().chain(skip) {
         if !steps::STEPS.iter().any(|step| step.name == name) {
             let known: Vec<&str> = steps::STEPS.iter().map(|step| step.name).collect();
@@ -184,8 +272,16 @@ fn choose(only: &[String], skip: &[String]) -> Result<Vec<&'static Step>> {
         }
     }
     let is_among = |names: &[String], step: &Step| names.iter().any(|name| name == step.name);
-    let wanted = |step: &&Step| (only.is_empty() || is_among(only, step)) && !is_among(skip, step);
-    Ok(steps::STEPS.iter().filter(wanted).collect())
+    let is_selected = |step: &Step| match only {
+        [] => tiers.contains(&step.tier),
+        _ => is_among(only, step),
+    };
+    let needs_build = steps::STEPS
+        .iter()
+        .any(|step| is_selected(step) && step.tier != Tier::Ci);
+    let wanted = |step: &&Step| is_selected(step) || needs_build && step.name == RELEASE_BUILD;
+    let chosen = steps::STEPS.iter().filter(wanted);
+    Ok(chosen.filter(|step| !is_among(skip, step)).collect())
 }
 
 #[cfg(test)]
@@ -239,17 +335,42 @@ mod tests {
         let script = read(".ci/run");
         assert!(read("README.md").contains("\ncargo test --workspace "));
         assert!(script.contains("\n(ulimit -n 1024 && cargo test --workspace "));
-        assert!(script.contains("\ncargo xtask test --no-skips --skip unit ||"));
-        let others = choose(&[], &["unit".to_owned()]).unwrap();
-        assert_eq!(others.len(), steps::STEPS.len() - 1);
+        assert!(script.contains(" test --no-skips --prepare "));
+        assert!(script.contains("\ncargo xtask test --no-skips --skip unit --skip long --skip release ||"));
+        assert!(script.contains(" test --skip-install --only long ||"));
+        let others = choose(&[Tier::Ci], &[], &["unit".to_owned()]).unwrap();
+        let nightly = Vec::from_iter(Part::value_variants().iter().copied().map(Tier::Nightly));
+        // `unit` is missing, and both runs have the release build.
+        assert_eq!(
+            others.len() + choose(&nightly, &[], &[]).unwrap().len(),
+            steps::STEPS.len()
+        );
         assert_eq!(groups(&others).next().unwrap().len(), 1);
         assert_eq!(others[0].name, RELEASE_BUILD);
     }
 
     #[test]
+    fn part_has_passed_only_if_each_of_its_steps_has_run() {
+        let steps = steps::STEPS
+            .iter()
+            .filter(|step| step.tier == Tier::Nightly(Part::Clients));
+        let mut reports = Vec::from_iter(steps.map(|step| StepReport {
+            name: step.name,
+            ..StepReport::default()
+        }));
+        let first = reports[0].name;
+        assert_eq!(verdict(Part::Clients, &reports), "passed");
+        assert_eq!(verdict(Part::Clients, &reports[1..]), format!("not run: {first}"));
+        reports[0] = StepReport::skipped(first, "a JDK".to_owned());
+        assert_eq!(verdict(Part::Clients, &reports), format!("not run: {first}"));
+        reports[1].tally.failed = 1;
+        assert_eq!(verdict(Part::Clients, &reports), format!("FAILED: {}", reports[1].name));
+    }
+
+    #[test]
     fn release_build_is_complete_before_a_step_that_uses_it() {
         let sizes = |names: [&str; 2]| -> Vec<usize> {
-            let chosen = choose(&names.map(str::to_owned), &[]).unwrap();
+            let chosen = choose(&[], &names.map(str::to_owned), &[]).unwrap();
             groups(&chosen).map(<[_]>::len).collect()
         };
         assert_eq!(sizes(["release", "unit"]), [2]);

@@ -7,14 +7,18 @@
 //! | none | the first tenth: the short form |
 //! | `ZEBU_TEST_EFFORT=10` | all: the long form. The number counts tenths, so 100 runs ten times the full count |
 //! | `ZEBU_TEST_SEEDS=7`, `ZEBU_TEST_SEEDS=100..200` | seed 7, or the seeds from 100 to 199, whatever the effort |
+//! | `ZEBU_TEST_SEEDS=100..` | as many seeds as the effort asks for, but from 100 on |
 //!
-//! Every function panics if a variable has any other value, so that a typing error does not pass for a long search.
+//! Every function panics if a variable has any other value, so that a typing error does not pass for a long search. It
+//! also panics if the calling test is missing from `searches.txt`, because the long form would not run that test.
 
 use std::ops::Range;
-use std::{env, thread};
+use std::{env, fs, thread};
 
 const EFFORT: &str = "ZEBU_TEST_EFFORT";
 const SEEDS: &str = "ZEBU_TEST_SEEDS";
+/// Read at run time, so that a new line does not compile all tests again.
+const SEARCHES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/searches.txt");
 /// The effort at which a search runs its full count.
 const LONG_FORM: u64 = 10;
 
@@ -32,9 +36,10 @@ pub fn range(full_count: u64) -> Range<u64> {
 }
 
 /// Returns whether every search runs at least its full count, from seed 0. Only then can a test demand that a rare
-/// situation has occurred, or search for a fault switch.
+/// situation has occurred.
 pub fn is_long_form() -> bool {
-    matches!(Choice::from_environment(), Choice::Effort(LONG_FORM..))
+    let choice = Choice::from_environment();
+    matches!(choice, Choice::Effort { tenths, first: 0 } if tenths >= LONG_FORM)
 }
 
 /// Returns the settings for a `proptest!` block. Its cases all come from one generator, so the first seed starts that
@@ -76,14 +81,15 @@ impl Drop for Seeds {
 /// What the variables ask for.
 #[derive(Debug, PartialEq, Eq)]
 enum Choice {
-    /// Tenths of the full count. Never 0.
-    Effort(u64),
+    /// Tenths of the full count, which are never 0, and the first seed.
+    Effort { tenths: u64, first: u64 },
     /// Never empty.
     Seeds(Range<u64>),
 }
 
 impl Choice {
     fn from_environment() -> Self {
+        assert_caller_is_listed();
         let [effort, seeds] = [EFFORT, SEEDS].map(|name| env::var_os(name).unwrap_or_default());
         Self::parse(effort.to_string_lossy().trim(), seeds.to_string_lossy().trim())
             .unwrap_or_else(|error| panic!("{error}"))
@@ -97,31 +103,55 @@ impl Choice {
                 format!("{EFFORT}={text}: write a positive number, such as 1 for the short form or 10 for the long one")
             })?,
         };
-        match seeds {
-            "" => Ok(Self::Effort(tenths)),
-            text => parse_range(text).map(Self::Seeds).ok_or_else(|| {
-                format!("{SEEDS}={text}: write one seed, such as 7, or a range that is not empty, such as 100..200")
-            }),
-        }
+        let choice = match seeds.strip_suffix("..") {
+            Some(first) => parse_seed(first).map(|first| Self::Effort { tenths, first }),
+            None if seeds.is_empty() => Some(Self::Effort { tenths, first: 0 }),
+            None => parse_range(seeds).map(Self::Seeds),
+        };
+        choice.ok_or_else(|| {
+            format!(
+                "{SEEDS}={seeds}: write one seed, such as 7, or a range that is not empty, such as 100..200 or 100.."
+            )
+        })
     }
 
     fn range(self, full_count: u64) -> Range<u64> {
         assert!(full_count > 0, "a search needs a seed");
         match self {
-            Self::Effort(tenths) => 0..full_count.saturating_mul(tenths).div_ceil(LONG_FORM),
+            Self::Effort { tenths, first } => {
+                first..first.saturating_add(full_count.saturating_mul(tenths).div_ceil(LONG_FORM))
+            }
             Self::Seeds(seeds) => seeds,
         }
     }
 }
 
-/// Accepts underscores, because seeds are copied from Rust code.
 fn parse_range(text: &str) -> Option<Range<u64>> {
-    let number = |digits: &str| digits.replace('_', "").parse::<u64>().ok();
     let seeds = match text.split_once("..") {
-        Some((first, end)) => number(first)?..number(end)?,
-        None => number(text)?..number(text)?.checked_add(1)?,
+        Some((first, end)) => parse_seed(first)?..parse_seed(end)?,
+        None => parse_seed(text)?..parse_seed(text)? + 1,
     };
     (!seeds.is_empty()).then_some(seeds)
+}
+
+/// Accepts underscores, because seeds are copied from Rust code. No range contains the largest number.
+fn parse_seed(digits: &str) -> Option<u64> {
+    digits.replace('_', "").parse().ok().filter(|seed| *seed < u64::MAX)
+}
+
+/// Rust's test harness names each thread after its test, unless it runs all tests on the main thread.
+fn assert_caller_is_listed() {
+    let thread = thread::current();
+    let test = thread.name().expect("seeds are taken on the thread of the test");
+    let file = env::args().next().unwrap_or_default();
+    // Cargo appends a hyphen and a hash to the program's name.
+    let program = file.rsplit('/').next().and_then(|name| name.split('-').next());
+    let name = format!("{}::{test}", program.unwrap_or_default());
+    let list = fs::read_to_string(SEARCHES).unwrap_or_else(|error| panic!("{SEARCHES}: {error}"));
+    assert!(
+        test == "main" || list.lines().any(|line| !line.is_empty() && name.starts_with(line)),
+        "this test takes seeds, so add a line to {SEARCHES}: {name}"
+    );
 }
 
 #[cfg(test)]
@@ -139,6 +169,8 @@ mod tests {
             ("", "7", 80, 7..8),
             ("10", "34_000_199", 80, 34_000_199..34_000_200),
             ("", "100..200", 4, 100..200),
+            ("", "100..", 80, 100..108),
+            ("10", "100..", 80, 100..180),
         ] {
             assert_eq!(Choice::parse(effort, seeds).unwrap().range(full_count), expected);
         }
@@ -153,13 +185,21 @@ mod tests {
             "5..5",
             "9..3",
             "..9",
-            "3..",
+            "..",
             "1..=5",
             "1,2",
             "1-5",
             "18446744073709551615",
+            "18446744073709551615..",
         ] {
             assert!(Choice::parse("", seeds).unwrap_err().starts_with(SEEDS), "{seeds}");
         }
+    }
+
+    #[test]
+    fn search_that_the_long_form_would_miss_is_refused() {
+        let search = thread::Builder::new().name("unlisted".into()).spawn(|| range(10));
+        let message = search.unwrap().join().unwrap_err().downcast::<String>().unwrap();
+        assert!(message.ends_with("searches.txt: zebu_seeds::unlisted"), "{message}");
     }
 }

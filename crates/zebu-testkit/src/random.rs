@@ -37,4 +37,11 @@ impl Random {
     pub fn pick<'a, T>(&mut self, items: &'a [T]) -> &'a T {
         &items[self.0.usize(..items.len())]
     }
+
+    /// Removes random elements until at most `count` are left. These keep their order.
+    pub fn thin_out<T>(&mut self, items: &mut Vec<T>, count: usize) {
+        while items.len() > count {
+            items.remove(usize::try_from(self.below(items.len() as u64)).unwrap_or(0));
+        }
+    }
 }

@@ -172,6 +172,7 @@ pub(crate) fn step(
         name,
         tally,
         took,
+        recorded_seconds: None,
         said,
         lacks: None,
     }

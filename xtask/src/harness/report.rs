@@ -180,6 +180,8 @@ pub struct StepReport {
     pub tally: Tally,
     /// How long the step took.
     pub took: Duration,
+    /// The time that the list of steps has for this step.
+    pub recorded_seconds: Option<u32>,
     /// The result lines that a failed step printed, followed by its error message. Empty if the step passed.
     pub said: Vec<String>,
     /// What is missing, if the step was skipped.
@@ -225,7 +227,10 @@ pub fn table(reports: &[StepReport]) -> String {
         .max()
         .unwrap_or(0)
         .max("step".len());
-    let mut text = format!("{:width$}  result   seconds  passed  failed\n", "step");
+    let mut text = format!(
+        "{:width$}  result   seconds  recorded  change  passed  failed\n",
+        "step"
+    );
     let mut total = Tally::default();
     for report in reports {
         let result = match (&report.lacks, report.passed()) {
@@ -233,10 +238,12 @@ pub fn table(reports: &[StepReport]) -> String {
             (None, true) => "passed",
             (None, false) => "FAILED",
         };
+        let seconds = report.took.as_secs_f64();
+        let compare = |recorded| format!("{recorded:8}  {:+6.0}", seconds.round() - f64::from(recorded));
         text.push_str(&format!(
-            "{:width$}  {result:7}  {:7.1}  {:6}  {:6}\n",
+            "{:width$}  {result:7}  {seconds:7.1}  {:16}  {:6}  {:6}\n",
             report.name,
-            report.took.as_secs_f64(),
+            report.recorded_seconds.map(compare).unwrap_or_default(),
             report.tally.passed,
             report.tally.failed
         ));
@@ -264,6 +271,7 @@ mod tests {
                 name: "a",
                 tally: Tally::ONE_PASSED,
                 took: Duration::from_millis(1500),
+                recorded_seconds: None,
                 said: vec!["all is well".to_owned()],
                 lacks: None,
             },
@@ -271,14 +279,15 @@ mod tests {
                 name: "longer",
                 tally: Tally { passed: 3, failed: 2 },
                 took: Duration::from_secs(61),
+                recorded_seconds: Some(50),
                 said: (0..50).map(|number| format!("line {number}")).collect(),
                 lacks: None,
             },
         ];
         let expected = "\
-step    result   seconds  passed  failed
-a       passed       1.5       1       0
-longer  FAILED      61.0       3       2
+step    result   seconds  recorded  change  passed  failed
+a       passed       1.5                         1       0
+longer  FAILED      61.0        50     +11       3       2
 
 4 passed, 2 failed
 ";

@@ -36,6 +36,9 @@ pub struct Options {
     /// Duration of each target's run, in seconds
     #[arg(long, default_value_t = 60, value_name = "N")]
     pub seconds: u32,
+    /// Seed of the fuzzer; with 0, the fuzzer chooses one
+    #[arg(long, default_value_t = 0)]
+    pub seed: u32,
     /// Also detect memory errors in the libraries that zebu uses; ten times slower
     #[arg(long)]
     pub address_sanitizer: bool,
@@ -56,7 +59,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
         let progress = Progress::start(number + 2, total, target, &what);
         let heartbeat = Heartbeat::start(target, &progress);
         let context = Context::new(workspace.clone(), &format!("fuzz-{target}"), Some(progress.clone()))?;
-        let outcome = run_one(&context, &tool, target, options.seconds);
+        let outcome = run_one(&context, &tool, target, options);
         drop(heartbeat);
         let line = match outcome {
             Ok(Outcome { inputs, failed: false }) => format!("{target}: {inputs} inputs, no finding"),
@@ -86,7 +89,7 @@ struct Outcome {
     failed: bool,
 }
 
-fn run_one(context: &Context, tool: &Tool, target: &str, seconds: u32) -> Result<Outcome> {
+fn run_one(context: &Context, tool: &Tool, target: &str, options: &Options) -> Result<Outcome> {
     let folder = context.workspace().target().join("fuzz");
     let found = folder.join("corpus").join(target);
     let artifacts = folder.join("artifacts").join(target);
@@ -100,7 +103,8 @@ fn run_one(context: &Context, tool: &Tool, target: &str, seconds: u32) -> Result
         .arg(tool.fuzz.join("corpus").join(target));
     command.arg("--");
     command.args([
-        format!("-max_total_time={seconds}"),
+        format!("-max_total_time={}", options.seconds),
+        format!("-seed={}", options.seed),
         format!("-timeout={INPUT_SECONDS_MAX}"),
         format!("-malloc_limit_mb={ALLOCATION_MIB_MAX}"),
         format!("-rss_limit_mb={MEMORY_MIB_MAX}"),

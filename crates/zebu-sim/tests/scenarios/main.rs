@@ -55,12 +55,12 @@ fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
     }
 }
 
-/// Checks that a scenario passes normally. In the long form, it must also detect each bug in `faults` with a seed that
-/// passes without the bug. Only a violation counts, from the simulator or from `require!`. A failed `assert!` is a broken
-/// scenario.
+/// Checks that a scenario passes normally. With `ZEBU_TEST_FAULTS=1`, it must also detect each bug in `faults` with a seed
+/// that passes without the bug. Only a violation counts, from the simulator or from `require!`. A failed `assert!` is a
+/// broken scenario.
 fn holds(plan: Plan, scenario: impl Fn(u64, Plan) -> Result<(), Violation>, faults: &[Bug]) {
     with_seeds(|seed| scenario(seed, plan));
-    if !zebu_seeds::is_long_form() {
+    if std::env::var_os("ZEBU_TEST_FAULTS").is_none() {
         return;
     }
     for bug in faults {

@@ -3,6 +3,7 @@
 //! Everything is installed in the target folder, except for Debian packages.
 
 pub(crate) mod downloads;
+pub(crate) mod earlier;
 mod need;
 
 use std::collections::BTreeSet;

@@ -10,7 +10,8 @@ use zebu_testkit::java::JavaVersion;
 use zebu_testkit::workspace::Workspace;
 
 use super::{
-    ACTIONLINT, CHDB, CLICKHOUSE, HELM, LINTERS, MINIO, REGISTRY, downloads, find, is_installed, pypi, registry,
+    ACTIONLINT, CHDB, CLICKHOUSE, HELM, LINTERS, MINIO, REGISTRY, downloads, earlier, find, is_installed, pypi,
+    registry,
 };
 use crate::harness::context::Context;
 use crate::harness::tools::{CARGO_DENY, COSIGN, GO, MDBOOK, Tool};
@@ -19,7 +20,9 @@ use crate::harness::tools::{CARGO_DENY, COSIGN, GO, MDBOOK, Tool};
 const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven396];
 
 /// The programs of [`Need::ReleaseTools`].
-const RELEASE_TOOLS: [Tool; 3] = [CARGO_DENY, COSIGN, MDBOOK];
+const RELEASE_TOOLS: [Tool; 2] = [COSIGN, MDBOOK];
+
+const ADVISORIES: &str = "https://github.com/RustSec/advisory-db";
 
 /// Software that a test step requires in addition to the Rust toolchain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,6 +39,8 @@ pub enum Need {
     CClient,
     /// A C compiler.
     CCompiler,
+    /// A C++ compiler, for libFuzzer.
+    CppCompiler,
     /// The Go toolchain.
     Go,
     /// A Go toolchain that can build Telegraf.
@@ -78,7 +83,9 @@ pub enum Need {
     Actionlint,
     /// The programs that build Debian and RPM packages.
     Packagers,
-    /// cargo-deny, cosign and mdBook.
+    /// The checker of the dependencies' licences and advisories.
+    CargoDeny,
+    /// cosign and mdBook.
     ReleaseTools,
     /// Helm.
     Helm,
@@ -90,6 +97,14 @@ pub enum Need {
     Namespaces,
     /// The right to make tunnel devices, by which links are delayed.
     Tunnels,
+    /// Root on Debian, and micromamba, with which a suite installs its own tools.
+    Installer,
+    /// A JDK that knows the current rules for certificates.
+    RecentJava,
+    /// The program of the release from which upgrades are tested.
+    EarlierRelease,
+    /// A connection to GitHub, which has the database of advisories.
+    Advisories,
 }
 
 impl Need {
@@ -103,6 +118,7 @@ impl Need {
             Self::CClient => "ZooKeeper's C client and a C compiler",
             Self::SecureClients => "OpenSSL and Debian's source of the C client",
             Self::CCompiler => "a C compiler",
+            Self::CppCompiler => "a C++ compiler",
             Self::Go => "Go",
             Self::RecentGo => "Go 1.24",
             Self::Iproute2 => "iproute2",
@@ -123,19 +139,27 @@ impl Need {
             Self::Shellcheck => "shellcheck",
             Self::Actionlint => "actionlint",
             Self::Packagers => "dpkg-deb, rpmbuild and readelf",
-            Self::ReleaseTools => "cargo-deny, cosign and mdBook",
+            Self::CargoDeny => "cargo-deny",
+            Self::ReleaseTools => "cosign and mdBook",
             Self::Helm => "Helm",
             Self::Minio => "MinIO",
             Self::Registry => "skopeo, and the files of Debian's docker-registry",
             Self::Namespaces => "root or user namespaces, and unshare",
             Self::Tunnels => "the right to write /dev/net/tun",
+            Self::Installer => "root, apt-get and micromamba",
+            Self::RecentJava => "a JDK 17.0.21 or later",
+            Self::EarlierRelease => "the earlier release, built from Git's history",
+            Self::Advisories => "a connection to RustSec's database on GitHub",
         }
     }
 
     /// Returns the name, and what brings the thing.
     pub(crate) fn advice(self) -> String {
         match (self, self.packages()) {
-            (Self::Actionlint | Self::Helm | Self::Minio | Self::RecentGo | Self::ReleaseTools, _) => {
+            (
+                Self::Actionlint | Self::CargoDeny | Self::Helm | Self::Minio | Self::RecentGo | Self::ReleaseTools,
+                _,
+            ) => {
                 format!("{} (or micromamba, to fetch it)", self.what())
             }
             (_, []) => self.what().to_owned(),
@@ -162,6 +186,8 @@ impl Need {
             }
             Self::CCompiler => answers("cc", &["--version"]),
             Self::Go => answers("go", &["version"]),
+            Self::CppCompiler => answers("c++", &["--version"]),
+            Self::CargoDeny => has(&CARGO_DENY),
             Self::RecentGo => has(&GO),
             Self::ReleaseTools => RELEASE_TOOLS.iter().all(has),
             Self::Iproute2 => answers("ss", &["--version"]),
@@ -193,6 +219,12 @@ impl Need {
             Self::Registry => find("skopeo").is_some() && is_installed(workspace, &[REGISTRY]),
             Self::Namespaces => succeeds(isolation::unshare().arg("true")),
             Self::Tunnels => File::options().write(true).open("/dev/net/tun").is_ok(),
+            Self::Installer => {
+                rustix::process::geteuid().is_root() && ["apt-get", "micromamba"].map(find).iter().all(Option::is_some)
+            }
+            Self::RecentJava => java_version().is_some_and(|version| version.as_slice() >= &[17, 0, 21][..]),
+            Self::EarlierRelease => earlier::program(workspace).exists(),
+            Self::Advisories => answers("timeout", &["30", "git", "ls-remote", ADVISORIES, "HEAD"]),
         }
     }
 
@@ -202,12 +234,17 @@ impl Need {
             Self::Rustfmt
             | Self::Clippy
             | Self::Actionlint
+            | Self::CargoDeny
             | Self::Helm
             | Self::Minio
             | Self::RecentGo
             | Self::ReleaseTools
             | Self::Namespaces
-            | Self::Tunnels => &[],
+            | Self::Tunnels
+            | Self::Installer
+            | Self::EarlierRelease
+            | Self::Advisories => &[],
+            Self::RecentJava => &["openjdk-17-jdk-headless"],
             Self::Registry => &["skopeo"],
             Self::Shellcheck => &["shellcheck"],
             Self::Packagers => &["dpkg", "rpm", "binutils"],
@@ -222,6 +259,7 @@ impl Need {
             Self::CClient => &["libzookeeper-mt-dev", "gcc", "libc6-dev"],
             Self::SecureClients => &["dpkg-dev", "libssl-dev", "openssl", "gcc", "libc6-dev"],
             Self::CCompiler => &["gcc", "libc6-dev"],
+            Self::CppCompiler => &["g++"],
             Self::Go => &["golang-go"],
             Self::Iproute2 => &["iproute2"],
             Self::Curl => &["curl"],
@@ -293,6 +331,7 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
         Need::SecureClients => downloads::install_c_library(context),
         Need::Browser => downloads::install_checker(context),
         Need::Actionlint => ACTIONLINT.install(context).map(drop),
+        Need::CargoDeny => CARGO_DENY.install(context).map(drop),
         Need::RecentGo => GO.install(context).map(drop),
         Need::ReleaseTools => RELEASE_TOOLS
             .iter()
@@ -300,6 +339,7 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
         Need::Helm => HELM.install(context).map(drop),
         Need::Minio => MINIO.install(context).map(drop),
         Need::Registry => registry(context).map(drop),
+        Need::EarlierRelease => earlier::build(context),
         _ => Ok(()),
     }
 }
@@ -308,6 +348,14 @@ fn rustup(context: &Context, component: &str) -> Result<()> {
     context.announce(&format!("rustup component {component}"));
     context.run(Command::new("rustup").args(["component", "add", component]))?;
     Ok(())
+}
+
+/// Returns the numbers of the JDK's version. `java --version` begins with a line such as `openjdk 17.0.21 2026-10-20`.
+fn java_version() -> Option<Vec<u32>> {
+    let output = Command::new("java").arg("--version").output().ok()?;
+    let text = String::from_utf8(output.stdout).ok()?;
+    let numbers = text.split_whitespace().nth(1)?.split('.');
+    Some(numbers.map_while(|number| number.parse().ok()).collect())
 }
 
 /// Returns whether the program can be started and exits successfully.

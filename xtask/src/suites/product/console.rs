@@ -24,11 +24,20 @@ const SERVERS: u16 = 3;
 const READY_WITHIN: Duration = Duration::from_secs(30);
 const SESSION_TIMEOUT_MS: i32 = 20_000;
 
-/// Runs all checks, as a step of `cargo xtask test`.
+/// Runs the checks that measure no time.
 ///
 /// # Errors
 /// When the ensemble cannot be started, or the browser does not work.
 pub fn run(context: &Context) -> Result<Tally> {
+    run_checks(context, "untimed")
+}
+
+/// Measures how soon the page shows a new leader. The errors are those of [`run`].
+pub fn run_timed(context: &Context) -> Result<Tally> {
+    run_checks(context, "timed")
+}
+
+fn run_checks(context: &Context, which: &str) -> Result<Tally> {
     let folder = tempfile::tempdir().context("no temporary folder")?;
     let admin_ports = ports::free_ports(SERVERS)?;
     let admin_line = |index: usize| {
@@ -41,7 +50,8 @@ pub fn run(context: &Context) -> Result<Tally> {
         ]
     };
     let setup = Setup {
-        tick_ms: 500,
+        // Other steps keep the machine busy, which must cause no election.
+        tick_ms: 2000,
         lines_of: (0..usize::from(SERVERS))
             .map(|index| (index, admin_line(index)))
             .collect(),
@@ -51,12 +61,12 @@ pub fn run(context: &Context) -> Result<Tally> {
     let programs = vec![Product::Zebu; places.len()];
     let mut ensemble = Ensemble::prepare(context.workspace(), folder.path(), &setup, &programs, &places)?;
     ensemble.start()?;
-    let result = use_console(context, &mut ensemble, admin_ports).map_err(|error| ensemble.explain(error));
+    let result = use_console(context, &mut ensemble, admin_ports, which).map_err(|error| ensemble.explain(error));
     ensemble.stop(READY_WITHIN)?;
     result
 }
 
-fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> Result<Tally> {
+fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16, which: &str) -> Result<Tally> {
     let leader = ensemble.wait_until_all_serve(READY_WITHIN)?;
     let mut session = create_nodes(&ensemble.members()[leader])?;
     let mut command = Command::new("python3");
@@ -64,7 +74,7 @@ fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16) -> 
     command
         .arg("-B")
         .arg(context.workspace().interop_source("console").join("check.py"));
-    command.arg(checker(context.workspace()));
+    command.arg(which).arg(checker(context.workspace()));
     for (member, port) in ensemble.members().iter().zip(admin_ports..) {
         let process = member.pid().context("a member has no process")?;
         command.arg(format!("{}:{process}:{port}:{}", member.sid(), member.client().port()));

@@ -25,6 +25,7 @@ pub(super) fn build(context: &Context, arch: Arch, flags: &[&str]) -> Result<Pat
     context.announce(&format!("compiling for {target}, which takes minutes"));
     context.run(
         cargo(context, "rustc", &target, &folder)?
+            .args(["--package=zebu-cli", "--bin=zebu"])
             .envs((!flags.is_empty()).then(|| (RUSTFLAGS, rustflags_with(flags))))
             .arg(format!("--target={target}.2.{GLIBC_MINOR}"))
             .arg("--profile=shipped"),
@@ -41,24 +42,29 @@ fn rustflags_with(flags: &[&str]) -> String {
     Vec::from_iter(given.chain(flags.iter().copied())).join(SEPARATOR)
 }
 
-/// Runs `cargo check` for macOS.
+/// Runs clippy on the whole workspace for macOS, tests included.
 pub(crate) fn check_macos(context: &Context) -> Result<()> {
     let target = "aarch64-apple-darwin";
     let folder = context.workspace().target().join("cross/macos");
     // The C code of mimalloc needs a header of Apple's SDK, so its build script is left out.
     let without_mimalloc = format!("--config=target.{target}.mimalloc.rustc-link-lib=[]");
-    context
-        .run(cargo(context, "check", target, &folder)?.args(["--target", target, &without_mimalloc]))
-        .map(drop)
+    let mut clippy = cargo(context, "clippy", target, &folder)?;
+    clippy.args([
+        "--workspace",
+        "--all-targets",
+        "--keep-going",
+        "--target",
+        target,
+        &without_mimalloc,
+    ]);
+    context.run(clippy.args(["--", "-D", "warnings"])).map(drop)
 }
 
 fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<Command> {
     let zig = install::pypi(context, &ZIG)?;
     let mut command = Command::new(zig.join("cargo-zigbuild"));
-    command
-        .args([verb, "--locked", "--package=zebu-cli", "--bin=zebu", "--target-dir"])
-        .arg(folder);
-    command.env("PATH", path_with(zig)?);
+    command.args([verb, "--locked", "--target-dir"]).arg(folder);
+    command.env("PATH", path_with([zig.clone()])?);
     let library = context.run(Command::new("rustc").args(["--print=target-libdir", "--target", target]))?;
     if !Path::new(library.trim_end()).is_dir() {
         let advice = format!("Rust's library for {target} is missing (`rustup target add {target}`)");
@@ -67,6 +73,8 @@ fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<C
         command
             // With rustup's libraries in the path, this compiler would look for the sources in rustup's toolchain.
             .env_remove("LD_LIBRARY_PATH")
+            // Clippy must be of the same build as the compiler.
+            .env("PATH", path_with([zig, rust.clone()])?)
             .env("CARGO", rust.join("cargo"))
             .env("RUSTC", rust.join("rustc"))
             .env("RUSTC_BOOTSTRAP", "1")
@@ -75,8 +83,8 @@ fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<C
     Ok(command)
 }
 
-/// Returns `PATH` with `folder` in front.
-pub(crate) fn path_with(folder: PathBuf) -> Result<std::ffi::OsString> {
+/// Returns `PATH` with `folders` in front.
+pub(crate) fn path_with(folders: impl IntoIterator<Item = PathBuf>) -> Result<std::ffi::OsString> {
     let path = env::var_os("PATH").unwrap_or_default();
-    Ok(env::join_paths([folder].into_iter().chain(env::split_paths(&path)))?)
+    Ok(env::join_paths(folders.into_iter().chain(env::split_paths(&path)))?)
 }

@@ -21,8 +21,7 @@ use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
 use crate::harness::launch::{self, Suite};
 
-/// What [`step`] needs.
-pub const NEEDS: &[Need] = &[Need::ClickHouse, Need::Iproute2, Need::Namespaces];
+const NEEDS: &[Need] = &[Need::ClickHouse, Need::Iproute2, Need::Namespaces];
 
 const JAVA: Product = Product::Java(JavaVersion::Maven39);
 
@@ -42,7 +41,7 @@ pub struct Options {
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Part {
-    /// Each feature, and each fault of one member once, as in `cargo xtask test`
+    /// Each feature, and each fault of one member once
     Short,
     /// Leaders are moved, killed, stopped and paused, and all members are restarted, while both replicas insert
     Faults,
@@ -105,12 +104,4 @@ impl Options {
             Part::Rebuild => on("rebuilt by ClickHouse", Product::Zebu, &ways::rebuild),
         }
     }
-}
-
-/// Runs the short form, as a step of `cargo xtask test`.
-///
-/// # Errors
-/// When the namespaces cannot be made.
-pub fn step(context: &Context) -> Result<Tally> {
-    launch::isolated(context, [["clickhouse", "--only", "short"]])
 }

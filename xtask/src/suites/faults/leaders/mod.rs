@@ -12,6 +12,7 @@ mod moves;
 mod servers;
 mod silence;
 
+use std::num::NonZeroUsize;
 use std::path::Path;
 
 use anyhow::Result;
@@ -59,6 +60,12 @@ pub struct Options {
         default_value = "any"
     )]
     cases: Vec<String>,
+    /// Run only this many of the cases of each condition, chosen at random [default: all]
+    #[arg(long, value_name = "COUNT")]
+    sample: Option<NonZeroUsize>,
+    /// Seed for the choice of --sample
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// Number of runs of each case of the part `comparison`
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,

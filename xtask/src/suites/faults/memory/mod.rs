@@ -16,11 +16,13 @@ mod site;
 mod tables;
 
 use std::fmt;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::{Args, ValueEnum};
+use zebu_testkit::random::Random;
 
 use self::shapes::Shape;
 use self::site::Site;
@@ -46,6 +48,12 @@ pub struct Options {
     /// Run only the entries whose names contain this text
     #[arg(long, default_value = "")]
     only: String,
+    /// Run only this many of the combinations, chosen at random [default: all]
+    #[arg(long, value_name = "COUNT")]
+    sample: Option<NonZeroUsize>,
+    /// Seed for the choice of --sample
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// Ask for transparent huge pages in the servers, as if the machine's setting were `always`
     #[arg(long)]
     huge_pages: bool,
@@ -123,6 +131,7 @@ impl Suite for Options {
                 }));
             }
         }
+        Random::new(self.seed).thin_out(&mut settings, self.sample.map_or(usize::MAX, usize::from));
         sweep(context, &settings, &self.only)
     }
 }

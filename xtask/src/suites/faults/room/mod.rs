@@ -72,12 +72,27 @@ impl Suite for Options {
     }
 }
 
-/// Runs the scenarios as a step of `cargo xtask test`.
+/// Number of scenarios with a memory limit that run in CI. These first ones fill a standalone server and an ensemble.
+const MEMORY_IN_CI: usize = 2;
+
+/// Runs the scenarios of CI.
 ///
 /// # Errors
 /// When the namespaces cannot be created.
 pub fn step(context: &Context) -> Result<Tally> {
-    launch::isolated(context, all().map(|scenario| ["room", scenario.name]))
+    isolated(
+        context,
+        disk::SCENARIOS.iter().chain(&memory::SCENARIOS[..MEMORY_IN_CI]),
+    )
+}
+
+/// Runs the scenarios that [`step`] leaves to the nightly run.
+pub fn memory_step(context: &Context) -> Result<Tally> {
+    isolated(context, memory::SCENARIOS[MEMORY_IN_CI..].iter())
+}
+
+fn isolated(context: &Context, scenarios: impl Iterator<Item = &'static Scenario>) -> Result<Tally> {
+    launch::isolated(context, scenarios.map(|scenario| ["room", scenario.name]))
 }
 
 fn all() -> impl Iterator<Item = &'static Scenario> {

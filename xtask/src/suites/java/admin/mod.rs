@@ -91,7 +91,6 @@ pub fn run(context: &Context) -> Result<Tally> {
     let mut known = Known::default();
     let mut tally = standalone(context, &mut known)?;
     tally = tally.plus(ensemble(context, &mut known)?);
-    tally = tally.plus(probes(context)?);
     tally = tally.plus(restore::run(context)?);
     for unused in known.unused() {
         context.announce(&format!("a known difference was not found: {unused}"));
@@ -175,7 +174,10 @@ const SYNC_LIMIT_TICKS: u32 = 4;
 
 /// Kills or pauses two of three servers, and checks how soon `/readyz` on the third reports "not ready". That server
 /// must become ready again once the others return. Its `/livez` must succeed throughout.
-fn probes(context: &Context) -> Result<Tally> {
+///
+/// # Errors
+/// When a server does not start or does not respond.
+pub fn probes(context: &Context) -> Result<Tally> {
     let folder = tempfile::tempdir()?;
     let places = Place::loopback_free(3)?;
     let first = ports::free_ports(3)?;

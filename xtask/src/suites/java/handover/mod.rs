@@ -143,10 +143,7 @@ impl Plan {
     fn choose(&self, crashes: &[Crash], random: &mut Random) -> Vec<Crash> {
         let wanted = |crash: &&Crash| self.call.is_none_or(|call| crash.call == call);
         let mut chosen: Vec<Crash> = crashes.iter().filter(wanted).cloned().collect();
-        while self.sample.is_some_and(|sample| chosen.len() > sample) {
-            let index = random.below(chosen.len() as u64);
-            chosen.remove(usize::try_from(index).unwrap_or(0));
-        }
+        random.thin_out(&mut chosen, self.sample.unwrap_or(usize::MAX));
         chosen
     }
 }

@@ -79,7 +79,7 @@ enum What {
 }
 
 /// Every Java release.
-const NEEDS: &[Need] = &[
+pub const NEEDS: &[Need] = &[
     Need::Java,
     Need::DebianZooKeeper,
     Need::MavenZooKeeper,

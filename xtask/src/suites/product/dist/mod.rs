@@ -1,4 +1,4 @@
-//! `cargo xtask dist-test`, and its short form in `cargo xtask test`. The scenarios are the scripts in `dist/tests`.
+//! `cargo xtask dist-test`. The scenarios are the scripts in `dist/tests`.
 
 mod registry;
 mod systemd;
@@ -20,17 +20,6 @@ use crate::tasks::dist::{Arch, Binary, Kind, Programs, cross, files, or_all, too
 const KINDS: [Kind; 5] = [Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Wheel, Kind::Manual];
 const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
 
-/// What [`step`] needs.
-pub const NEEDS: &[Need] = &[
-    Need::PythonLinters,
-    Need::Shellcheck,
-    Need::Actionlint,
-    Need::Packagers,
-    Need::Helm,
-    Need::Registry,
-    Need::ReleaseTools,
-];
-
 /// Options of `cargo xtask dist-test`.
 #[derive(clap::Args)]
 pub struct Options {
@@ -49,7 +38,9 @@ pub enum Part {
     Dependencies,
     /// Known vulnerabilities of the dependencies (downloads RustSec's database from GitHub)
     Advisories,
-    /// Archive, packages and wheel serve from a temporary folder, and the manual is complete
+    /// The Debian package serves from a temporary folder
+    Deb,
+    /// Archive, RPM package and wheel serve from a temporary folder, and the manual is complete
     Unpacked,
     /// The program gets through a brief form of the training for its profile
     Training,
@@ -59,45 +50,31 @@ pub enum Part {
     OldGlibc,
     /// Installation, upgrade and removal in containers with systemd (needs root)
     Systemd,
-    /// `cargo check` for macOS
+    /// Clippy finds nothing in the workspace when it is compiled for macOS
     Macos,
     /// `cargo package`, and `cargo install` from the last commit
     Crates,
 }
 
-/// Runs the quick parts around the ordinary release build.
+/// Runs `cargo xtask dist-test`.
 ///
 /// # Errors
 /// When a tool cannot be installed, or an artifact cannot be built.
-pub fn step(context: &Context) -> Result<Tally> {
-    let programs = Programs {
-        arch: Vec::new(),
-        zebu: vec![context.workspace().zebu_binary()],
-        no_profile: true,
-    };
-    let parts = vec![
-        Part::Lint,
-        Part::Dependencies,
-        Part::Unpacked,
-        Part::Training,
-        Part::Publish,
-    ];
-    run(context, &Options { parts, programs })
-}
-
-/// Runs `cargo xtask dist-test`. Its errors are those of [`step`].
 pub fn run(context: &Context, options: &Options) -> Result<Tally> {
     let (parts, programs) = (or_all(&options.parts), &options.programs);
     let (trees, out) = (files::scratch(context)?, files::scratch(context)?);
     let out = out.path();
     let mut binaries = Vec::new();
-    if parts
-        .iter()
-        .any(|part| matches!(part, Part::Unpacked | Part::Training | Part::OldGlibc | Part::Systemd))
-    {
-        install::debian(context, &tools(&KINDS))?;
+    let needs_all = |part: &Part| matches!(part, Part::Unpacked | Part::Training | Part::OldGlibc | Part::Systemd);
+    let kinds: &[Kind] = match parts.iter().any(needs_all) {
+        true => &KINDS,
+        false if parts.contains(&Part::Deb) => &[Kind::Deb],
+        false => &[],
+    };
+    if !kinds.is_empty() {
+        install::debian(context, &tools(kinds))?;
         binaries = programs.stage(context, trees.path())?;
-        KINDS.iter().try_for_each(|kind| kind.build(context, &binaries, out))?;
+        kinds.iter().try_for_each(|kind| kind.build(context, &binaries, out))?;
         files::write_checksums(context, out)?;
     }
     let mut tally = Tally::default();
@@ -116,8 +93,10 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
             Part::Lint => check("linters", lint(context)),
             Part::Dependencies => check("dependencies", deny(context, &["licenses", "bans", "sources"])),
             Part::Advisories => check("advisories", deny(context, &["advisories"])),
+            Part::Deb => check("deb", scenario(context, out, "unpacked.sh", &["deb".as_ref()])),
             Part::Unpacked => {
-                for script in ["archive.sh", "unpacked.sh", "wheel.sh", "manual.sh"] {
+                check("rpm", scenario(context, out, "unpacked.sh", &["rpm".as_ref()]));
+                for script in ["archive.sh", "wheel.sh", "manual.sh"] {
                     check(script, scenario(context, out, script, &[]));
                 }
             }
@@ -144,7 +123,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
                     check(&format!("{script} in a container"), system.run(script));
                 }
             }
-            Part::Macos => check("cargo check for macOS", cross::check_macos(context)),
+            Part::Macos => check("clippy for macOS", cross::check_macos(context)),
             Part::Crates => check("crates", crates(context)),
         }
     }
@@ -153,7 +132,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
 
 fn lint(context: &Context) -> Result<()> {
     install::install(context, &[Need::Shellcheck])?;
-    let path = cross::path_with(install::pypi(context, &PYTHON)?)?;
+    let path = cross::path_with([install::pypi(context, &PYTHON)?])?;
     for line in [
         "shellcheck --external-sources $(grep -rlE '^(#!/|# shellcheck shell)' .ci bin dist/deb dist/linux dist/tests)",
         "ruff check --no-cache dist/python dist/tests",
@@ -164,7 +143,10 @@ fn lint(context: &Context) -> Result<()> {
     }
     let actionlint = install::ACTIONLINT.install(context)?;
     context
-        .run(Command::new(actionlint).args(["release", "test"].map(|name| format!(".github/workflows/{name}.yml"))))
+        .run(
+            Command::new(actionlint)
+                .args(["nightly", "release", "test"].map(|name| format!(".github/workflows/{name}.yml"))),
+        )
         .map(drop)
 }
 
@@ -184,7 +166,7 @@ fn scenario(context: &Context, out: &Path, script: &str, arguments: &[&OsStr]) -
         .arg(context.workspace().root().join("dist/tests").join(script))
         .args(arguments)
         .env_clear()
-        .env("PATH", cross::path_with(install::pypi(context, &PYTHON)?)?)
+        .env("PATH", cross::path_with([install::pypi(context, &PYTHON)?])?)
         .env("DIST", out);
     context.run(command.current_dir(&folder)).map(drop)
 }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use zebu_testkit::ensemble::network::Network;
 use zebu_testkit::java::JavaVersion;
+use zebu_testkit::random::Random;
 use zebu_testkit::server::Product;
 use zebu_testkit::workspace::Workspace;
 
@@ -70,7 +71,10 @@ fn hosts_of(plans: &[Vec<Case>]) -> usize {
 }
 
 pub(super) fn run(workspace: &Workspace, options: &Options, network: &mut Network, folder: &Path) -> Result<String> {
-    let plans = select(&options.cases)?;
+    let (mut plans, mut random) = (select(&options.cases)?, Random::new(options.seed));
+    for cases in &mut plans {
+        random.thin_out(cases, options.sample.map_or(usize::MAX, usize::from));
+    }
     let site = &Site {
         workspace,
         folder,

@@ -1,0 +1,61 @@
+# Runs the checks that take too long for each change. xtask/README.md describes the parts.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+  workflow_call:
+
+permissions:
+  contents: read
+
+jobs:
+  part:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [simulator, inputs, storage, leaders, migration, limits, clients, packages, platforms]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    # The suites install Debian's packages, make namespaces, and leave orphans that an init process must collect.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          # The earlier release, from which upgrades are tested, is built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-version: 2.9.0-0
+          init-shell: none
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: cargo xtask nightly ${{ matrix.part }}
+      - if: failure()
+        uses: actions/upload-artifact@v7
+        with:
+          name: logs-${{ matrix.part }}
+          path: |
+            target/xtask/logs
+            target/fuzz/artifacts
+
+  # The two commands of the README.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v7
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - name: Start a server, and store a value
+        run: |
+          cargo build --release
+          cargo run --release -- serve &
+          trap 'kill $!' EXIT
+          for _ in $(seq 60); do target/release/zebu put /greeting hello && break; sleep 1; done
+          test "$(target/release/zebu get /greeting)" = hello
+      - run: cargo test --workspace --no-fail-fast
