@@ -39,6 +39,9 @@ pub struct Options {
     /// Mix this earlier build of zebu with the new one, instead of Java servers
     #[arg(long, value_name = "BINARY")]
     upgrade_from: Option<PathBuf>,
+    /// Expect the earlier build to raise versions and counters one by one, as the first builds did
+    #[arg(long, requires = "upgrade_from")]
+    in_steps: bool,
 }
 
 impl Suite for Options {
@@ -54,7 +57,8 @@ impl Suite for Options {
         };
         let (old, new) = (path::absolute(old)?, context.workspace().zebu_binary());
         let case = |name, builds, pace| launch::case(context, name, |folder| two_builds(context, folder, builds, pace));
-        let old_leads = case("the earlier build leads", [&old, &new], Pace::InSteps);
+        let pace = if self.in_steps { Pace::InSteps } else { Pace::AtOnce };
+        let old_leads = case("the earlier build leads", [&old, &new], pace);
         Ok(old_leads.plus(case("the new build leads", [&new, &old], Pace::AtOnce)))
     }
 }

@@ -1,5 +1,8 @@
 //! Upgrades an ensemble with TLS and SASL between its servers from an older zebu: one server at a time, under load, and
 //! with unchanged files. No session may be lost.
+//!
+//! Servers with a mixture of certificates form an ensemble only while they verify no host names, which was the default of
+//! early builds. In those cases, each server gives up that setting at its upgrade.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -23,6 +26,7 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 const REQUESTS: u64 = 300;
 /// Each server has its own key store in its working directory.
 const KEY_STORE: &str = "key.pem";
+const NO_VERIFICATION: &str = "ssl.quorum.hostnameVerification=false";
 
 /// An ensemble of three. The servers are upgraded in the order of their ids, and the last one leads at first.
 pub(super) struct Case {
@@ -49,6 +53,10 @@ impl Case {
         format!("{fitting} of 3 certificates fit{}", self.protection().name())
     }
 
+    const fn is_mixed(&self) -> bool {
+        self.fits[0] != self.fits[1]
+    }
+
     const fn protection(&self) -> Protection {
         Protection {
             tls: true,
@@ -71,6 +79,7 @@ impl Case {
         setup
             .lines
             .push("ssl.quorum.trustStore.location=../authority.pem".to_owned());
+        setup.lines.extend(self.is_mixed().then(|| NO_VERIFICATION.to_owned()));
         let authority = Authority::new("authority of the ensemble")?;
         fs::write(dir.join("authority.pem"), authority.pem())?;
 
@@ -104,10 +113,12 @@ impl Case {
 
     fn upgrade(&self, ensemble: &mut Ensemble, authority: &Authority, progress: &Progress<'_>) -> Result<()> {
         // A server whose certificate fits refuses the others, so in a mixture the first server loses the majority.
-        let is_mixed = self.fits[0] != self.fits[1];
+        let is_mixed = self.is_mixed();
         for index in 0..3 {
             progress.more(REQUESTS)?;
             ensemble.member(index).stop(STOP_WITHIN)?;
+            let file = ensemble.member(index).folder().join("zoo.cfg");
+            fs::write(&file, fs::read_to_string(&file)?.replace(NO_VERIFICATION, ""))?;
             ensemble.member(index).start()?;
             // A server joins a leader only if a majority confirms that leader. One that refuses the leader's only
             // follower therefore waits for the next election, which the upgrade of the leader brings.

@@ -267,10 +267,10 @@ fn ways_since(member: &Member, from: usize) -> Vec<Way> {
             has(&["Getting a snapshot from leader"]),
             has(&["Truncating log to get in sync with the leader"]),
         ),
-        // Recognize zebu's log lines by their fields rather than their text: a warning with a `to=` field means TRUNC.
+        // Recognize zebu's log lines by their fields rather than their text: a `to=` field with a zxid means TRUNC.
         Product::Zebu => {
             let snap = has(&[" zxid=", " nodes=", " bytes="]);
-            let trunc = has(&["WARN", " to=0x"]);
+            let trunc = has(&[" to=0x"]);
             let learns = has(&[" role=follower"]) || has(&[" role=observer"]);
             (learns && !snap && !trunc, snap, trunc)
         }
