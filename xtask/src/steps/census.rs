@@ -8,7 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use crate::harness::cargo;
 use crate::harness::context::{Context, Tally};
 
-const CAMPAIGN: &str = "run --release --locked -p zebu-sim -F simulator --bin campaign -- --directories --seeds 60000";
+const CAMPAIGN: &str = "run --release --locked -p zebu-sim -F simulator --bin campaign -- --directories --seeds 70000";
 const README: &str = "crates/zebu-sim/README.md";
 
 /// Both tables list the outcomes in the same order.

@@ -257,7 +257,7 @@ fn a_follower_that_has_not_accepted_the_epoch_is_no_witness_for_its_leader() {
         // Server 1 has promised a later epoch, and its way to the leader is slow.
         ensemble.damage(1, "acceptedEpoch", Harm::Replace(b"9".to_vec()));
         ensemble.start(0)?;
-        ensemble.run_for(seed * 100)?;
+        ensemble.run_for(seed % 8 * 100)?;
         ensemble.start(1)?;
         // On an open connection, server 1 waits for the epoch for a second or more. If it could not connect, it would
         // give up after 400 ms, before server 0 counts any of its notifications.
@@ -383,7 +383,7 @@ fn among_equal_histories_a_differing_tree_loses_the_election() {
     let scenario = |seed, plan| {
         let mut ensemble = with_one_against_one(seed, plan)?;
         ensemble.crash(1, false);
-        ensemble.run_for(seed * 700)?;
+        ensemble.run_for(seed % 8 * 700)?;
         ensemble.start(1)?;
         require_eq!(ensemble.leader()?, 1);
         ensemble.start(0)?;

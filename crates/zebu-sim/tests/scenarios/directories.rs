@@ -78,7 +78,8 @@ fn damage_beside_a_java_voter_or_a_weight_of_0_is_mended() {
 fn no_znode_is_given_up_to_a_zebu_leader_and_what_java_serves_is_one_step_away() {
     let library = Library::build().unwrap();
     for seed in zebu_seeds::seeds(300) {
-        let number = Random::new(seed).below(Trial::PLAIN * 5 / 4);
+        // This sample is fixed, because the nightly run counts the outcomes of all these trials.
+        let number = Random::new(seed % 300).below(Trial::PLAIN * 5 / 4);
         let trial = Trial::numbered(number);
         let verdict = (trial.run(&library, false)).unwrap_or_else(|violation| panic!("{number}: {violation}"));
         let is_known_gap = trial.setting == Setting::JavaVoter;

@@ -115,7 +115,7 @@ fn a_follower_with_a_slow_disk_takes_snapshots_under_load() {
             assert_eq!(ensemble.report().own_snapshots, before + 1);
             write(&mut ensemble, leader, 4)?;
             if round % 3 == 2 {
-                ensemble.run_for(seed * 12)?;
+                ensemble.run_for(seed % 8 * 12)?;
                 ensemble.crash(slow, true);
                 ensemble.start(slow)?;
                 ensemble.run_for(1500)?;

@@ -46,7 +46,8 @@ mod time;
 
 use zebu_sim::{Bug, Ensemble, Plan, Violation, find};
 
-/// Runs a scenario with several seeds. The runs differ only in their message delays.
+/// Runs a scenario with several seeds. The runs differ only in their delays. A seed can be huge, so a scenario must not
+/// use it as a duration without `%`.
 fn with_seeds(scenario: impl Fn(u64) -> Result<(), Violation>) {
     for seed in zebu_seeds::seeds(8) {
         if let Err(violation) = scenario(seed) {

@@ -116,7 +116,7 @@ fn a_paused_leader_reads_pending_packets_before_checking_timeouts() {
         ensemble.until_connected(client)?;
         let session = ensemble.session(client);
         for _ in 0..6 {
-            ensemble.run_for(700 + seed * 13)?;
+            ensemble.run_for(700 + seed % 8 * 13)?;
             // Longer than the session's timeout and its grace.
             ensemble.pause(leader, 3200);
             ensemble.run_for(4600)?;

@@ -137,7 +137,7 @@ fn the_session_of_an_idle_client_outlives_its_lease_by_the_time_to_reconnect() {
         let leader = ensemble.leader()?;
         let client = connected(&mut ensemble, (leader + 1) % 3, 1800)?;
         ensemble.ask(client, &[Op::Create("/lock", CreateMode::Ephemeral)]);
-        ensemble.run_for(2000 + 70 * seed)?;
+        ensemble.run_for(2000 + seed % 8 * 70)?;
         ensemble.isolate((leader + 1) % 3);
         for (ms, is_connected, has_lock) in [(1450, true, true), (1400, false, true), (900, false, false)] {
             ensemble.run_for(ms)?;
@@ -352,7 +352,7 @@ fn with_master() -> Plan {
 fn a_slow_handshake_does_not_use_up_the_timeout() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::serving(seed, with_master())?;
-        (0..3).for_each(|index| ensemble.stall_disk(index, 1250 + 20 * seed));
+        (0..3).for_each(|index| ensemble.stall_disk(index, 1250 + seed % 8 * 20));
         let clients = [0, 1, 2, 3].map(|index| ensemble.client(index, 1500));
         ensemble.run_for(1450)?;
         // The master cannot pass on the first reports after the handshake.

@@ -244,7 +244,7 @@ fn ensemble_tolerates_a_follower_that_is_slow_to_adopt_the_history() {
             ensemble.start(slow)?;
             // Vary the delay with the seed, so that the pause hits the follower in different phases: finding the
             // leader, accepting the epoch, or synchronizing.
-            ensemble.run_for(5 * seed)?;
+            ensemble.run_for(seed % 8 * 5)?;
             ensemble.pause(slow, pause_ms);
             for _ in 0..30 {
                 write(&mut ensemble, leader, 1)?;
