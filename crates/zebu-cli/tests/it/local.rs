@@ -17,7 +17,12 @@ struct Local(Child);
 
 impl Drop for Local {
     fn drop(&mut self) {
-        let _ = self.0.kill();
+        // On other systems, a killed supervisor would leave its servers running.
+        if cfg!(target_os = "linux") {
+            let _ = self.0.kill();
+        } else if matches!(self.0.try_wait(), Ok(None)) {
+            crate::serving::terminate(&self.0);
+        }
         let _ = self.0.wait();
     }
 }
@@ -45,6 +50,10 @@ fn start(terminal: &mut Terminal, more: &str) -> (Local, Vec<Vec<String>>) {
 }
 
 #[test]
+#[cfg_attr(
+    not(target_os = "linux"),
+    ignore = "Linux: only there do servers end with a killed supervisor"
+)]
 fn local_ensemble_keeps_its_data_and_ends_with_its_supervisor() {
     let mut terminal = Terminal::new("");
     let (mut local, rows) = start(&mut terminal, "");

@@ -318,7 +318,11 @@ mod tests {
     use crate::{Listen, Notice, NoticeKind, SystemProperties};
 
     /// A path in a directory where no files can be created.
-    const READ_ONLY: &str = "/sys/zoo.cfg";
+    const READ_ONLY: &str = if cfg!(target_os = "macos") {
+        "/System/zoo.cfg"
+    } else {
+        "/sys/zoo.cfg"
+    };
 
     /// A directory containing server 1's `zoo.cfg` and data.
     struct Home(tempfile::TempDir);
