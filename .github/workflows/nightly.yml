@@ -38,7 +38,12 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.part }}
+          # A seed does not repeat the timing of real servers, so their kept files are the only record of a failure.
+          include-hidden-files: true
           path: |
+            /tmp/.tmp*
+            /tmp/runbooks-*
+            target/chaos
             target/xtask/logs
             target/fuzz/artifacts
 
@@ -46,6 +51,8 @@ jobs:
   macos:
     runs-on: macos-15
     timeout-minutes: 90
+    # A release has no program for macOS, so it does not depend on this job.
+    continue-on-error: ${{ github.ref_type == 'tag' }}
     steps:
       - uses: actions/checkout@v7
         with:

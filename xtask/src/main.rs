@@ -127,7 +127,8 @@ fn main() -> ExitCode {
         Command::Lock(suite) => suite.run(&workspace),
         Command::Leaders(suite) => suite.run(&workspace),
         Command::Steps => {
-            runner::list();
+            // A reader such as `head` may stop early.
+            let _ = runner::list();
             Ok(true)
         }
     };

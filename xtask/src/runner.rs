@@ -1,6 +1,7 @@
 //! `cargo xtask test` and `cargo xtask nightly`: installs the requirements of the selected steps, runs the steps in order,
 //! and reports the results.
 
+use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::Command;
 use std::sync::LazyLock;
@@ -93,7 +94,10 @@ pub fn nightly(workspace: &Workspace, Night { parts, selection }: &Night) -> Res
     println!("{hint}");
     let reports = run(workspace, chosen, selection, seed)?;
     println!("\n{hint}\n");
-    for part in parts {
+    for part in parts
+        .into_iter()
+        .filter(|_| selection.only.is_empty() && !selection.prepare)
+    {
         println!("{part:10} {}", verdict(*part, &reports));
     }
     Ok(reports.iter().all(|report| report.passed() && report.lacks.is_none()))
@@ -245,25 +249,30 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
 }
 
 /// Prints the list of steps.
-pub fn list() {
+///
+/// # Errors
+/// When the output is closed.
+pub fn list() -> io::Result<()> {
+    let mut out = io::stdout().lock();
     for step in steps::STEPS {
         let tier = match step.tier {
             Tier::Ci => "CI".to_owned(),
             Tier::Nightly(part) => format!("nightly {part}"),
         };
-        println!("{:20} {} s, {tier}: {}", step.name, step.seconds, step.what);
+        writeln!(out, "{:20} {} s, {tier}: {}", step.name, step.seconds, step.what)?;
         match step.machine {
-            Machine::Alone(reason) => println!("{:20}   runs alone: {reason}", ""),
-            Machine::Shared(reason) => println!("{:20}   can run beside others: {reason}", ""),
-            Machine::Spare(reason) => println!("{:20}   runs beside the next step: {reason}", ""),
+            Machine::Alone(reason) => writeln!(out, "{:20}   runs alone: {reason}", "")?,
+            Machine::Shared(reason) => writeln!(out, "{:20}   can run beside others: {reason}", "")?,
+            Machine::Spare(reason) => writeln!(out, "{:20}   runs beside the next step: {reason}", "")?,
         }
         for need in step.needs {
-            println!("{:20}   needs {}", "", need.advice());
+            writeln!(out, "{:20}   needs {}", "", need.advice())?;
         }
     }
+    Ok(())
 }
 
-/// Returns the steps of `tiers`, or the steps in `only` whatever their tier. Nightly steps bring the release build along.
+/// Returns the steps of `tiers`, or the steps in `only` whatever their tier. Adds the release build if one needs it.
 fn choose(tiers: &[Tier], only: &[String], skip: &[String]) -> Result<Vec<&'static Step>> {
     for name in only.iter().chain(skip) {
         if !steps::STEPS.iter().any(|step| step.name == name) {
@@ -278,7 +287,7 @@ fn choose(tiers: &[Tier], only: &[String], skip: &[String]) -> Result<Vec<&'stat
     };
     let needs_build = steps::STEPS
         .iter()
-        .any(|step| is_selected(step) && step.tier != Tier::Ci);
+        .any(|step| is_selected(step) && !steps::WITHOUT_RELEASE_BUILD.contains(&step.name));
     let wanted = |step: &&Step| is_selected(step) || needs_build && step.name == RELEASE_BUILD;
     let chosen = steps::STEPS.iter().filter(wanted);
     Ok(chosen.filter(|step| !is_among(skip, step)).collect())
@@ -376,5 +385,7 @@ mod tests {
         assert_eq!(sizes(["release", "unit"]), [2]);
         assert_eq!(sizes(["release", "servers"]), [1, 1]);
         assert_eq!(sizes(["release", "kazoo"]), [1, 1]);
+        assert_eq!(sizes(["crash", "crash"]), [1, 1]);
+        assert_eq!(sizes(["long", "long"]), [1]);
     }
 }

@@ -4,14 +4,15 @@ mod census;
 mod crates;
 mod list;
 
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::Instant;
-use std::{env, fmt};
+use std::{env, fmt, io};
 
 use anyhow::Result;
 use clap::ValueEnum;
 
-pub use self::list::STEPS;
+pub use self::list::{STEPS, WITHOUT_RELEASE_BUILD};
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::{Need, earlier};
 
@@ -87,7 +88,7 @@ pub enum Run {
 impl Run {
     pub(crate) fn call(&self, context: &Context, seed: u32) -> Result<Tally> {
         let run_suite = |line: &&str| {
-            let mut xtask = Command::new(env::current_exe()?);
+            let mut xtask = Command::new(own_program()?);
             xtask.args(expand(context, line, seed));
             xtask.arg("--zebu").arg(context.workspace().zebu_binary());
             run_line(
@@ -105,6 +106,15 @@ impl Run {
             Self::Suites(lines) => lines.iter().map(run_suite).sum(),
             Self::Commands(lines) => lines.iter().map(run_command).sum(),
         }
+    }
+}
+
+/// A build may replace the file during a long run. On Linux, the running program can be started all the same.
+fn own_program() -> io::Result<PathBuf> {
+    if cfg!(target_os = "linux") {
+        Ok("/proc/self/exe".into())
+    } else {
+        env::current_exe()
     }
 }
 
