@@ -67,10 +67,13 @@ def test_mounted_setting_counts_in_a_locked_container(image, tmp_path, place):
     assert "ann" in run(*RUN, *LOCKED, *options, image, *check)
 
 
-def test_size_of_the_small_image_is_below_30_mb():
+def test_small_image_adds_little_to_the_program(tmp_path):
+    """The size of the program depends on how it was built, and this suite takes any build."""
+    run("strip", "-o", str(tmp_path / "zebu"), os.environ["ZEBU"])
+    program = (tmp_path / "zebu").stat().st_size / 1e6
     full, small = (int(size) / 1e6 for size in run("podman", "inspect", "--format={{.Size}}", "full:test", "small:test").split())
-    print(f"measured: unpacked, the full image has {full:.1f} MB, the small one {small:.1f} MB")
-    assert small < 30
+    print(f"measured: unpacked, the full image has {full:.1f} MB, the small one {small:.1f} MB, and the program {program:.1f} MB")
+    assert small - program < 6
 
 
 def test_compose_file_starts_an_ensemble():

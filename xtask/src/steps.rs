@@ -61,8 +61,10 @@ pub enum Part {
     Limits,
     /// kazoo on an ensemble, and ClickHouse
     Clients,
-    /// Archive, packages, wheel, images and chart
+    /// Archive, packages, wheel, and advisories for the dependencies
     Packages,
+    /// The images in containers, and the chart in pods
+    Containers,
     /// macOS, arm64, an old glibc, and the published crates
     Platforms,
 }

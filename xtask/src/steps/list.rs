@@ -829,9 +829,18 @@ pub const STEPS: &[Step] = &[
         run: Suites(&["dist-test systemd"]),
     },
     Step {
+        name: "advisories",
+        what: "no dependency has a known vulnerability",
+        tier: Nightly(Part::Packages),
+        seconds: 0,
+        needs: &[Need::Advisories, Need::CargoDeny],
+        machine: Machine::Alone("takes seconds"),
+        run: Suites(&["dist-test advisories"]),
+    },
+    Step {
         name: "pods",
         what: "the images run in real containers, and the chart in real pods",
-        tier: Nightly(Part::Packages),
+        tier: Nightly(Part::Containers),
         seconds: 0,
         needs: &[
             Need::Installer,
@@ -843,15 +852,6 @@ pub const STEPS: &[Step] = &[
         ],
         machine: Machine::Alone("measures how long writes pause"),
         run: Suites(&["containers"]),
-    },
-    Step {
-        name: "advisories",
-        what: "no dependency has a known vulnerability",
-        tier: Nightly(Part::Packages),
-        seconds: 0,
-        needs: &[Need::Advisories, Need::CargoDeny],
-        machine: Machine::Alone("takes seconds"),
-        run: Suites(&["dist-test advisories"]),
     },
     Step {
         name: "macos",
