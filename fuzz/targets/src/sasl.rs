@@ -37,7 +37,9 @@ pub fn run(bytes: &[u8]) {
     if let Some(error) = refused {
         let error = error.to_string();
         assert!(!error.contains(['\n', '\r']), "{error:?}");
-        assert!(!error.contains(PASSWORD), "{error:?}");
+        // The fuzzer learns the password from this comparison, and may send it as a user's name, which errors quote.
+        let sent = String::from_utf8_lossy(input).replace('\\', "");
+        assert!(!error.contains(PASSWORD) || sent.contains(PASSWORD), "{error:?}");
     }
 }
 
