@@ -26,6 +26,7 @@ pub struct Step {
     /// Which run includes the step.
     pub tier: Tier,
     /// How long the step took on two cores, in the run of its tier. Runs print the difference, and never fail on it.
+    /// It is 0 if the step takes no time, or has not been measured.
     pub seconds: u32,
     /// Required programs and libraries besides the Rust toolchain.
     pub needs: &'static [Need],
