@@ -663,7 +663,7 @@ pub const STEPS: &[Step] = &[
         name: "comparison-long",
         what: "under each condition, a random fault harms clients no more than with Java",
         tier: Nightly(Part::Leaders),
-        seconds: 281,
+        seconds: 219,
         needs: &[
             Need::Iproute2,
             Need::Namespaces,
@@ -875,7 +875,7 @@ pub const STEPS: &[Step] = &[
         name: "crates",
         what: "the crates can be packaged, and the program that cargo installs serves",
         tier: Nightly(Part::Platforms),
-        seconds: 0,
+        seconds: 787,
         needs: &[Need::Python],
         machine: Machine::Alone("keeps all cores busy"),
         run: Suites(&["dist-test crates"]),
