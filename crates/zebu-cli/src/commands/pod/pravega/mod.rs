@@ -176,7 +176,7 @@ impl Cluster {
         let (own, members, state) = server.state()?;
         if !is_serving(&state) {
             let ids = members.union(&self.release.ids).copied().collect();
-            return match must_join_first(own, &state, &Others::ask(&server.ask, self, ids).serving()) {
+            return match must_join_first(own, &state, &Others::ask(&server.ask, self, ids)) {
                 true => Err("the other pods serve, and this one has not joined them yet; see its log".into()),
                 false => Ok(()),
             };
@@ -246,17 +246,19 @@ impl Cluster {
 
 /// Returns whether a rolling update must wait for a server without a leader.
 ///
-/// One that is in touch with all pods that serve is catching up. Any other may need its name in DNS first, because Java
-/// servers call back only by name. But a server calls those with lower ids itself. If it is empty and cannot reach them,
-/// the volumes may end with their pods, and the update would delete every copy of the data.
-fn must_join_first(own: Sid, state: &State, serving: &Ids) -> bool {
-    let reaches = |sid: &Sid| state.peers.contains(&sid.0);
-    let is_cut_off = state.zxid == Some(0) && !serving.range(..own).all(reaches);
-    is_cut_off || !serving.is_empty() && serving.iter().all(reaches)
+/// One that is in touch with all pods that serve is catching up. An empty one holds the update up in any case: the volumes
+/// may end with their pods, and the update would delete the copies of the data that a quorum needs. Only a Java server with
+/// a higher id cannot be waited for. It must call this server, and does so by name, which DNS has only for a ready pod.
+fn must_join_first(own: Sid, state: &State, others: &Others) -> bool {
+    let reaches = |sid: Sid| state.peers.contains(&sid.0);
+    let is_awaited = |(sid, runs_java)| !(reaches(sid) || runs_java && sid > own);
+    let is_cut_off = state.zxid == Some(0) && others.serving().any(is_awaited);
+    is_cut_off || others.serving().next().is_some() && others.serving().all(|(sid, _)| reaches(sid))
 }
 
 #[cfg(test)]
 mod tests {
+    use super::others::Answer;
     use super::*;
 
     const ENV: &str = "#!/usr/bin/env bash\n\nDOMAIN=zk-headless.a.svc\nQUORUM_PORT=2888\nLEADER_PORT=3888\n\
@@ -274,24 +276,32 @@ mod tests {
 
     #[test]
     fn update_waits_for_a_server_that_catches_up_or_is_empty_and_cut_off() {
-        for (own, zxid, peers, serving, waits) in [
-            (3, 7, vec![1, 2], vec![1, 2], true),
-            (3, 7, vec![], vec![1, 2], false),
-            (3, 0, vec![], vec![1, 2], true),
-            (2, 0, vec![1], vec![1, 3], false),
-            (1, 0, vec![], vec![2, 3], false),
-            (2, 0, vec![], vec![], false),
+        for (own, zxid, peers, zebu, java, waits) in [
+            (3, 7, vec![1, 2], vec![1, 2], vec![], true),
+            (3, 7, vec![1, 2], vec![], vec![1, 2], true),
+            (3, 7, vec![], vec![1, 2], vec![], false),
+            (3, 0, vec![], vec![1, 2], vec![], true),
+            (3, 0, vec![], vec![], vec![1, 2], true),
+            // DNS has just learnt the new address of the pod that the update has replaced before.
+            (2, 0, vec![1], vec![1, 3], vec![], true),
+            (2, 0, vec![1], vec![3], vec![1], true),
+            (2, 0, vec![1], vec![1], vec![3], false),
+            (1, 0, vec![], vec![2, 3], vec![], true),
+            (1, 0, vec![], vec![], vec![2, 3], false),
+            (2, 0, vec![], vec![], vec![], false),
         ] {
             let state =
                 serde_json::json!({ "mode": "looking", "peers": peers, "zxid": zxid, "draining": false, "clients": 0 });
-            let (state, serving) = (
-                serde_json::from_value(state).unwrap(),
-                serving.into_iter().map(Sid).collect(),
-            );
+            let answers = zebu.iter().map(|sid| (Sid(*sid), Answer::Serving(Ids::new())));
+            let answers = answers.chain(java.iter().map(|sid| (Sid(*sid), Answer::Java(Ids::new()))));
             assert_eq!(
-                must_join_first(Sid(own), &state, &serving),
+                must_join_first(
+                    Sid(own),
+                    &serde_json::from_value(state).unwrap(),
+                    &Others(answers.collect())
+                ),
                 waits,
-                "{own}, {zxid}, {peers:?}"
+                "{own}, {zxid}, {peers:?}, {zebu:?}, {java:?}"
             );
         }
     }

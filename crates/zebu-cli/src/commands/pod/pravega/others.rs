@@ -20,6 +20,8 @@ pub(super) struct Others(pub(super) BTreeMap<Sid, Answer>);
 pub(super) enum Answer {
     /// The server serves clients, with these members.
     Serving(Ids),
+    /// Likewise, but the server runs Java.
+    Java(Ids),
     /// The server has no leader, but has data, or has seen an ensemble of these members.
     Used(Ids),
     /// The server has never been part of an ensemble.
@@ -33,9 +35,13 @@ impl Others {
         Self(answers.into_iter().flatten().collect())
     }
 
-    pub(super) fn serving(&self) -> Ids {
-        let serving = self.0.iter().filter(|(_, answer)| matches!(answer, Answer::Serving(_)));
-        serving.map(|(sid, _)| *sid).collect()
+    /// Returns the servers that serve, and whether each runs Java.
+    pub(super) fn serving(&self) -> impl Iterator<Item = (Sid, bool)> {
+        self.0.iter().filter_map(|(sid, answer)| match answer {
+            Answer::Serving(_) => Some((*sid, false)),
+            Answer::Java(_) => Some((*sid, true)),
+            Answer::Used(_) | Answer::Empty => None,
+        })
     }
 }
 
@@ -54,7 +60,7 @@ fn answer_of(ask: &Ask, cluster: &Cluster, sid: Sid) -> Option<Answer> {
     let state = match ask.call(&server, &GetState) {
         Ok(state) => state,
         Err(CallError::Silent(_)) => return None,
-        Err(_) => return Some(Answer::Serving(ids_of(&list_by_session(ask, server).filter(is_ours)?))),
+        Err(_) => return Some(Answer::Java(ids_of(&list_by_session(ask, server).filter(is_ours)?))),
     };
     // The operator sets `skipACL`, with which everybody may see the list.
     let list = QuorumConfig::parse(state.members.as_deref()?).ok().filter(is_ours)?;

@@ -37,12 +37,12 @@ impl<'a> Start<'a> {
         }
         let Others(answers) = ask();
         let serving = answers.values().find_map(|answer| match answer {
-            Answer::Serving(ids) => Some(ids),
+            Answer::Serving(ids) | Answer::Java(ids) => Some(ids),
             Answer::Used(_) | Answer::Empty => None,
         });
         let used = answers.values().find_map(|answer| match answer {
             Answer::Used(ids) => Some(ids),
-            Answer::Serving(_) | Answer::Empty => None,
+            Answer::Serving(_) | Answer::Java(_) | Answer::Empty => None,
         });
         // A stored list without this server was left by a shrink.
         let known = serving.or(used).or(stored.map(|stored| &stored.ids));
