@@ -27,7 +27,8 @@ def test_upgrades_and_deleted_pods_lose_nothing(release):
     release.upgrade()
     writer, pauses = Writer(release), []
     for leader, image in ("1", "full"), ("2", "small"), ("3", "full"):
-        release.zebu("move-leader", leader, "--auth-file=/conf/superuser")
+        # After an upgrade, DNS can give out a pod's old address for 30 s.
+        release.zebu("move-leader", leader, "--auth-file=/conf/superuser", "--wait", "--timeout=2m")
         before = set(release.ready().values())
         with writer.during(f"upgrade under leader {leader}"):
             release.upgrade(image=image)
