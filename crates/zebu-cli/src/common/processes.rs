@@ -83,7 +83,12 @@ pub(crate) fn on_signals(signals: &[Signal], handle: impl Fn(Signal, Origin) + S
 
 /// Returns whether this process ignores a signal, as it does with SIGHUP under `nohup`.
 pub(crate) fn is_ignored(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let Ok(status) = fs::read_to_string("/proc/self/status") else {
+        // A child inherits what is ignored, so it survives its own signal. Asking `sigaction` would need unsafe code.
+        let script = format!("kill -{} $$", signal.as_raw());
+        let child = Command::new("/bin/sh").args(["-c", &script]).output();
+        return child.is_ok_and(|child| child.status.success());
+    };
     let ignored = status
         .lines()
         .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());

@@ -72,6 +72,7 @@ fn serve(context: &Context, folder: &Path, count: u16) -> Result<String> {
             }
         }
         let status = context.run(Command::new(&wrapper).args(["status", &places[0].client().to_string()]))?;
+        check_nohup(context, &wrapper, &places[0])?;
         ensemble.stop(WITHIN)?;
         Ok(format!(
             "a write outlasts a kill, and {}",
@@ -79,4 +80,17 @@ fn serve(context: &Context, folder: &Path, count: u16) -> Result<String> {
         ))
     };
     play().map_err(|error| ensemble.explain(error))
+}
+
+/// Checks that a command which was started with SIGHUP ignored outlives that signal.
+fn check_nohup(context: &Context, zebu: &Path, place: &Place) -> Result<()> {
+    let hang_up = "kill -HUP $PPID; sleep 1; echo outlived; kill $PPID";
+    let mut watch = Command::new("sh");
+    watch.args([
+        "-c",
+        r#"trap '' HUP; exec "$0" watch --initial --server "$1" /kept -- sh -c "$2""#,
+    ]);
+    let output = context.run(watch.arg(zebu).args([&place.client().to_string(), hang_up]))?;
+    ensure!(output.contains("outlived"), "SIGHUP has ended zebu watch under nohup");
+    Ok(())
 }

@@ -14,6 +14,7 @@ use std::process::ExitCode;
 use std::sync::{Arc, OnceLock};
 
 use clap::Args;
+use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 use zebu_server::config::{Level, Listen};
 use zebu_server::{ExitCode as ServerExit, Server};
@@ -24,6 +25,7 @@ use self::systemd::Systemd;
 use crate::common::container;
 use crate::common::exit_codes::fail;
 use crate::common::log::Log;
+use crate::common::processes;
 
 /// The name by which `RUST_LOG` and readers of JSON logs know these events, wherever this module lies.
 const TARGET: &str = "zebu::serve";
@@ -236,7 +238,8 @@ enum Request {
 fn handle_signals(log: Log, source: ConfigSource, systemd: Systemd) -> std::io::Result<Started> {
     let started = Started::default();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
-    let has_terminal = is_on_terminal() && !ignores_hangup();
+    // Under `nohup`, the server must keep running when its terminal closes.
+    let has_terminal = is_on_terminal() && !processes::is_ignored(Signal::HUP);
     let (mut terminate, mut interrupt, mut quit, mut hangup) = {
         let _context = runtime.enter();
         (
@@ -302,16 +305,6 @@ fn reload(server: &Started, log: &Log, source: &ConfigSource, systemd: &Systemd)
     if let Err(error) = started {
         reload::refuse(error);
     }
-}
-
-/// Returns whether this process was started with SIGHUP ignored, as under `nohup`. If so, the server must keep running
-/// when its terminal closes.
-fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    // SIGHUP is signal 1, so it is the lowest bit in the mask of ignored signals.
-    ignored.is_some_and(|mask| mask & 1 != 0)
 }
 
 /// Returns whether standard input or standard error is a terminal.
