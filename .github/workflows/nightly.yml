@@ -22,6 +22,8 @@ jobs:
     container:
       image: rust:1.95-bookworm
       options: --privileged --init
+      # The part `containers` mounts overlays there, which the job's own overlay cannot hold.
+      volumes: [/tmp]
     steps:
       - uses: actions/checkout@v7
         with:
@@ -34,7 +36,7 @@ jobs:
           init-shell: none
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo xtask nightly ${{ matrix.part }}
-      - if: failure()
+      - if: failure() || cancelled()
         uses: actions/upload-artifact@v7
         with:
           name: logs-${{ matrix.part }}

@@ -35,8 +35,11 @@ jobs:
       # With jq, the tests of the crates also check the filters in the examples of the help pages.
       - run: apt-get update && apt-get install --yes --no-install-recommends jq
       - run: .ci/run
-      - if: failure()
+      - if: failure() || cancelled()
         uses: actions/upload-artifact@v7
         with:
           name: logs
-          path: target/xtask/logs
+          path: |
+            target/chaos
+            target/unit.log
+            target/xtask/logs

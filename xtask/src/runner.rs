@@ -107,6 +107,9 @@ pub fn nightly(workspace: &Workspace, Night { parts, selection }: &Night) -> Res
 /// Returns the result of a part, which has passed only if all its steps have run.
 fn verdict(part: Part, reports: &[StepReport]) -> String {
     let (mut failed, mut not_run) = (Vec::new(), Vec::new());
+    // After a failed build, the steps have tested an older program.
+    let build = reports.iter().find(|report| report.name == RELEASE_BUILD);
+    failed.extend(build.filter(|build| !build.passed()).map(|build| build.name));
     for step in steps::STEPS.iter().filter(|step| step.tier == Tier::Nightly(part)) {
         let report = reports.iter().find(|report| report.name == step.name);
         match report.filter(|report| report.lacks.is_none()) {
@@ -375,6 +378,8 @@ mod tests {
         assert_eq!(verdict(Part::Clients, &reports), format!("not run: {first}"));
         reports[1].tally.failed = 1;
         assert_eq!(verdict(Part::Clients, &reports), format!("FAILED: {}", reports[1].name));
+        reports[1].name = RELEASE_BUILD;
+        assert_eq!(verdict(Part::Clients, &reports), "FAILED: release");
     }
 
     #[test]

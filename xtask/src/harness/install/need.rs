@@ -59,7 +59,7 @@ pub enum Need {
     JavaClientTests,
     /// The `strace` tool, which records system calls.
     Strace,
-    /// Python 3 with its standard library.
+    /// Python 3 with its whole standard library, which includes `venv`.
     Python,
     /// ruff and mypy, in a Python environment.
     PythonLinters,
@@ -217,7 +217,7 @@ impl Need {
             Self::Dubbo => downloads::has_libraries(workspace, "passwords", downloads::dubbo(workspace)),
             Self::FirefoxAndNginx => exist(&["/usr/bin/firefox-esr", "/usr/sbin/nginx"]),
             Self::Strace => answers("strace", &["true"]),
-            Self::Python => answers("python3", &["--version"]),
+            Self::Python => answers("python3", &["-c", "import venv, ensurepip"]),
             Self::PythonLinters => is_installed(workspace, LINTERS),
             Self::Chdb => is_installed(workspace, CHDB),
             Self::ClickHouse => is_installed(workspace, CLICKHOUSE),
@@ -296,7 +296,7 @@ impl Need {
             Self::Iproute2 => &["iproute2"],
             Self::Curl => &["curl"],
             Self::Strace => &["strace"],
-            Self::Python => &["python3"],
+            Self::Python => &["python3", "python3-venv"],
             Self::PythonLinters | Self::Chdb | Self::ClickHouse => {
                 if answers("python3", &["-c", "import venv, ensurepip"]) {
                     &[]

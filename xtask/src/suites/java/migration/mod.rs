@@ -91,7 +91,7 @@ impl Suite for Options {
 
     fn needs(&self) -> Vec<Need> {
         let is_java_unused = self.upgrade_from.is_some() && self.what.is_empty();
-        if is_java_unused { Vec::new() } else { NEEDS.into() }
+        if is_java_unused { vec![Need::Kdc] } else { NEEDS.into() }
     }
 
     fn uses_build(&self) -> bool {
