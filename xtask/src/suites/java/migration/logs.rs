@@ -53,6 +53,11 @@ const TOLERATED: &[Tolerated] = &[
         _reason: "the leader sends its whole tree to one that was killed with a proposal that nobody else has",
     },
     Tolerated {
+        line: "ObserverMaster - LearnerHandler is too far behind",
+        next: "",
+        _reason: "a Java master has not applied a new epoch's first commit, and takes that for a gap; the observer tries again",
+    },
+    Tolerated {
         line: "Learner - Unexpected exception, retries exceeded",
         next: "java.net.ConnectException",
         _reason: "a learner asks for a leader that was killed, an observer all servers in turn: a leader is nobody's master",
