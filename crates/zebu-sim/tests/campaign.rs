@@ -242,7 +242,7 @@ fn previously_failing_seeds_pass() {
         // The last answer on an abandoned connection took the grace from the session's new server.
         ("swarm", &[85_983]),
         // A close was lost while the upgrade of its local session was in flight.
-        ("swarm", &[71_912, 99_498]),
+        ("swarm", &[71_912, 99_498, 196_396_638]),
         // An election counted as one at `syncLimit`, although a server had given up a silent link sooner.
         ("swarm", &[21_582, 22_121, 26_701]),
         // A close was lost when the lease of its connection ended, after a late write had looked like a move.

@@ -85,13 +85,18 @@ impl<C: Connection> Node<C> {
             queue.any(|queued| is_arriving(&queued.kind)).then_some(Loss::Handshake)
         };
         self.dismiss(loss, Close::Now, &mut abandoned, outputs);
-        // The next role takes the sessions from connections with a changed timeout, before they are dismissed.
+        // The next role takes the sessions from connections with a changed timeout or an unfinished upgrade, before they
+        // are dismissed.
         for key in self.common.clients.keys() {
             let clients = &self.common.clients;
-            let lease = clients
+            let handle = clients
                 .get(key)
-                .and_then(|client| Some(clients.handle(client.conn.session())?.lease()));
-            if lease.is_some_and(|lease| lease.timeout_ms != lease.recorded_timeout_ms) {
+                .and_then(|client| clients.handle(client.conn.session()));
+            let is_unrecorded = handle.is_some_and(|handle| {
+                let lease = handle.lease();
+                handle.is_local() || lease.timeout_ms != lease.recorded_timeout_ms
+            });
+            if is_unrecorded {
                 self.common.remember_connection(key);
             }
         }

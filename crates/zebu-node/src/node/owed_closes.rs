@@ -105,12 +105,14 @@ impl<C: Connection> Node<C> {
 
     /// Gives the new leader the closeSession requests whose connections are gone. The other connections repeat their own.
     pub fn repeat_closes(&mut self, replica: &Replica, now: Now) {
+        let has_returned = self.common.hold.epoch == self.common.history.begun.epoch();
         let Common { closes, clients, .. } = &mut self.common;
-        // A learner that returns to its leader may not have applied the upgrade of a local session yet.
+        // A learner that returns to its leader may not have applied the upgrade of a local session yet. The closeSession
+        // of a connection that was held may still be unread.
         let is_learner = matches!(self.duty, Duty::Learning(_));
-        closes
-            .0
-            .retain(|session, last| clients.sessions.is_live(*session) || is_learner && last.close.is_some());
+        closes.0.retain(|session, last| {
+            clients.sessions.is_live(*session) || is_learner && (last.close.is_some() || has_returned)
+        });
         for session in closes.0.keys().copied().collect::<Vec<_>>() {
             self.pass_close_on(replica, session, now);
         }
