@@ -25,6 +25,12 @@ const BACKOFF_MS: u64 = 1000;
 /// Number of attempts to open a session before the client counts as not served.
 const OPEN_ATTEMPTS: usize = 3;
 
+/// Returns whether a session can expire during one wait of a client that reconnects. Luck with those waits then decides
+/// its fate.
+pub(super) fn needs_luck(kind: Kind) -> bool {
+    u64::from(kind.timeout_ms) <= 2 * BACKOFF_MS
+}
+
 /// The progress of a case, shared by its clients.
 #[derive(Default)]
 pub(super) struct Schedule {

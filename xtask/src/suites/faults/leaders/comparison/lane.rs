@@ -21,7 +21,7 @@ use zebu_testkit::superuser;
 use zebu_testkit::workspace::Workspace;
 
 use super::case::{Case, Condition, Fault, Role, Seat};
-use super::client::{Client, Fate, LOOK, Schedule};
+use super::client::{Client, Fate, LOOK, Schedule, needs_luck};
 use super::rule::{Group, Outcome};
 use super::{JAVA, LONG_LINK, SLOW_DISK, locks};
 use crate::harness::parallel::all_at_once;
@@ -193,13 +193,13 @@ impl Lane {
     }
 
     /// Runs a case with new clients, and leaves the ensemble whole.
-    pub(super) fn play(&mut self, site: &Site<'_>, case: &Case) -> Result<Outcome> {
+    pub(super) fn play(&mut self, site: &Site<'_>, case: &Case, run: u32) -> Result<Outcome> {
         let seated = self.take_seats()?;
         let addresses: Vec<_> = seated.iter().map(|index| self.servers.clients[*index]).collect();
         // The leader is the first to know of an expiry. If it has the fault, the third seat always is a follower.
         let healthy = addresses[if case.disturbs_leader() { 2 } else { 0 }];
         let epoch = self.epoch(seated[0])?;
-        let (groups, clients): (Vec<_>, Vec<_>) = self.clients(&addresses).into_iter().unzip();
+        let (groups, clients): (Vec<_>, Vec<_>) = self.clients(&addresses, run).into_iter().unzip();
         let schedule = &Schedule::default();
         let (leader, fates, locks) = thread::scope(|scope| {
             let living = scope.spawn(|| all_at_once(clients, |client| client.live(schedule)));
@@ -235,8 +235,8 @@ impl Lane {
         })
     }
 
-    /// Returns clients that depend only on the seats, and so are the same for both products.
-    fn clients(&self, addresses: &[SocketAddr]) -> Vec<(Group, Client)> {
+    /// Returns clients that depend only on the seats and the number of the run, and so are the same for both products.
+    fn clients(&self, addresses: &[SocketAddr], run: u32) -> Vec<(Group, Client)> {
         let mut clients = Vec::new();
         let mut random = Random::new(0);
         for seat in 0..addresses.len() {
@@ -251,7 +251,7 @@ impl Lane {
                             kind,
                             is_busy,
                             lead: SPREAD.min(kind.timeout() / 3) * (2 * number + 1) / (2 * count),
-                            random: random.fork(0),
+                            random: random.fork(if needs_luck(kind) { run.into() } else { 0 }),
                         };
                         clients.push((group, client));
                     }

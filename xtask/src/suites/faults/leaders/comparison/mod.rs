@@ -140,11 +140,11 @@ fn select(patterns: &[String]) -> Result<Vec<Vec<Case>>> {
 
 /// Runs a case `count` times on both products, and prints its row of the table. Returns `false` if zebu is worse.
 fn compare(site: &Site<'_>, pair: &mut [Lane], case: &Case, count: u32) -> Result<bool> {
-    let mut play = |_| -> Result<[Outcome; 2]> {
+    let mut play = |run| -> Result<[Outcome; 2]> {
         // A mixed ensemble may need elections first, for which the other one waits.
         all_at_once(pair.iter_mut(), Lane::take_seats)?;
         let outcomes = all_at_once(pair.iter_mut().zip(PRODUCTS), |(lane, product)| {
-            lane.play(site, case)
+            lane.play(site, case, run)
                 .with_context(|| format!("{case} with {}", product.name()))
         })?;
         outcomes.try_into().ok().context("a pair has two lanes")
@@ -178,7 +178,9 @@ fn columns(case: &Case, outcomes: &[&Outcome]) -> String {
     format!(
         "{:6} {:7} {:8} {:5.1} s {:5.1} s |",
         harms().filter(|harm| matches!(harm, Harm::LostConnection(_))).count(),
-        harms().filter(|harm| matches!(harm, Harm::ExpiredSession(_))).count(),
+        harms()
+            .filter(|harm| matches!(harm, Harm::ExpiredSession(_) | Harm::ExpiredShortSession(_)))
+            .count(),
         harms().filter(|harm| matches!(harm, Harm::TwoHolders(_))).count(),
         longest(|locks| locks.overlap),
         longest(|locks| locks.stayed),

@@ -8,7 +8,7 @@ use std::fmt;
 use std::time::Duration;
 
 use super::case::{Case, Fault, Kind, Role};
-use super::client::Fate;
+use super::client::{Fate, needs_luck};
 use super::locks::{self, Locks};
 
 /// The shortest lease, and the time that a leader adds for the sessions of a server that it does not hear.
@@ -31,6 +31,8 @@ pub(super) struct Group {
 pub(super) enum Harm {
     LostConnection(Group),
     ExpiredSession(Group),
+    /// The same, for a session that [`needs_luck`]. One group is too small a sample of these, so all groups count together.
+    ExpiredShortSession(Kind),
     /// A client of the server at this seat had reason to believe that it held a lock that was free.
     TwoHolders(usize),
     /// The lock of a dead client of this seat stayed for longer than [`stay_limit`].
@@ -55,7 +57,10 @@ impl Outcome {
         let mut harms = Vec::new();
         for &(group, fate) in &self.fates {
             harms.extend((fate != Fate::Kept).then_some(Harm::LostConnection(group)));
-            harms.extend((fate == Fate::Expired).then_some(Harm::ExpiredSession(group)));
+            harms.extend((fate == Fate::Expired).then_some(match needs_luck(group.kind) {
+                true => Harm::ExpiredShortSession(group.kind),
+                false => Harm::ExpiredSession(group),
+            }));
         }
         for (seat, locks) in self.locks.iter().enumerate() {
             harms.extend((!locks.overlap.is_zero()).then_some(Harm::TwoHolders(seat)));
@@ -136,7 +141,7 @@ pub(super) fn excesses(case: &Case, runs: &[[Outcome; 2]]) -> Vec<Excess> {
         own.retain(|harm| !is_excused(case, *harm));
         violations.extend(own.iter().copied().filter(|harm| match *harm {
             Harm::TwoHolders(seat) | Harm::OverdueLock(seat) => zebu.has_guarantees(case, seat),
-            Harm::LostConnection(_) | Harm::ExpiredSession(_) => false,
+            Harm::LostConnection(_) | Harm::ExpiredSession(_) | Harm::ExpiredShortSession(_) => false,
         }));
         for (side, harms) in [own, java.harms(case)].into_iter().enumerate() {
             for harm in harms {
@@ -191,6 +196,7 @@ fn describe(case: &Case, harm: Harm) -> String {
     match harm {
         Harm::LostConnection(group) => format!("lost connections of {}", clients(group)),
         Harm::ExpiredSession(group) => format!("expired {}", clients(group)),
+        Harm::ExpiredShortSession(kind) => format!("expired sessions of {:?}", kind.timeout()),
         Harm::TwoHolders(seat) => format!("two holders of a lock, the old one on {}", server(seat)),
         Harm::OverdueLock(seat) => format!("a dead client of {} keeps its lock too long", server(seat)),
     }
@@ -278,6 +284,24 @@ mod tests {
         ] {
             let runs = [0, 1, 2, 3].map(|run| [zebu, java].map(|counts| clients(1, LONG, Expired, counts[run])));
             assert_eq!(passes("plain/kill", &runs), is_right, "{zebu:?} {java:?}");
+        }
+    }
+
+    #[test]
+    fn only_sessions_that_need_luck_are_counted_across_groups() {
+        for (kind, count, is_right) in [
+            (Kind::global(2000), 1, true),
+            (Kind::global(2000), 2, false),
+            (SHORT, 1, false),
+        ] {
+            // Java loses one session too, but on another server.
+            let (zebu, mut java) = (clients(0, kind, Expired, count), clients(1, kind, Expired, 1));
+            java.fates.extend(clients(0, kind, Reconnected, count).fates);
+            assert_eq!(
+                passes("short-and-far/reset/leader/8", &[[zebu, java]]),
+                is_right,
+                "{kind:?} {count}"
+            );
         }
     }
 
