@@ -53,7 +53,10 @@ fn check_notification(payload: &[u8]) {
     if let Some(config) = message.config {
         let frame = message.to_frame();
         let change = message.change.map_or(0, |change| 4 + change.len());
-        assert_eq!(frame[4..], payload[..44 + config.len() + change]);
+        let texts_end = 44 + config.len() + change;
+        assert_eq!(frame[4..][..texts_end], payload[..texts_end]);
+        // The identity and the inventory may follow, and their decoders ignore what they do not know.
+        assert_eq!(ElectionMessage::decode(&frame[4..]), Ok(message));
         for text in [message.config, message.change].into_iter().flatten() {
             let _ = QuorumConfig::from_bytes(text);
         }
