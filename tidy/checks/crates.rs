@@ -22,7 +22,7 @@ const EDGES: &[(&str, &[&str])] = &[
     ("zebu-sasl", &["zebu-proto"]),
     ("zebu-http", &["zebu-tls"]),
     ("zebu-testkit", &["zebu-tls"]),
-    ("zebu-client", &["zebu-proto", "zebu-tls", "zebu-sasl"]),
+    ("zebu-client", &["zebu-proto", "zebu-tree", "zebu-tls", "zebu-sasl"]),
     ("zebu-load", &["zebu-proto", "zebu-tls", "zebu-client"]),
     (
         "zebu-config",

@@ -111,6 +111,11 @@ fn refuse(error: &clap::Error) -> ExitCode {
         .map(|line| format!("this is a command of the shell; run: {}\n", text::one_line(&line)))
         .map(|text| clap::Error::raw(ErrorKind::InvalidSubcommand, text));
     let error = misplaced.as_ref().unwrap_or(error);
+    // The parser repeats a word that it cannot place.
+    let shown = zebu_proto::without_password(&error.to_string());
+    let hidden =
+        (shown != error.to_string()).then(|| clap::Error::raw(error.kind(), shown.trim_start_matches("error: ")));
+    let error = hidden.as_ref().filter(|_| error.use_stderr()).unwrap_or(error);
     if !error.use_stderr() || !words.iter().any(|word| word == "--json") {
         error.exit();
     }

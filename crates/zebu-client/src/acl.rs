@@ -1,26 +1,21 @@
 //! Parses and formats ACLs such as `world:anyone:r,digest:bob:HASH:cdrwa`.
 
 use thiserror::Error;
-use zebu_proto::{Acl, ErrorCode, Perms};
+use zebu_proto::{Acl, ErrorCode, Id, Perms};
 
 use crate::words::clean;
 use crate::{Client, ClientError};
 
-/// Why a string is not a valid ACL.
+/// Why a string is not a valid ACL. An entry is named by its number, from 1, because its text may contain a password.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum AclError {
     /// An entry has fewer than two colons.
-    #[error("{0:?} is not of the form scheme:id:perms")]
-    Form(String),
+    #[error("entry {0} of the ACL is not of the form scheme:id:perms")]
+    Form(usize),
     /// An entry contains an unknown permission letter.
-    #[error("{letter:?} in {entry:?} is not a permission")]
-    Perm {
-        /// The letter.
-        letter: char,
-        /// The entry that contains the letter.
-        entry: String,
-    },
+    #[error("entry {0} of the ACL must end in permissions, which are the letters c, d, r, w and a")]
+    Perm(usize),
 }
 
 /// The letter for each permission, in display order.
@@ -49,7 +44,10 @@ pub fn parse(text: &str) -> Result<Vec<Acl>, AclError> {
             None => entries.push(part.to_owned()),
         }
     }
-    entries.iter().map(|entry| parse_entry(entry)).collect()
+    (1..)
+        .zip(&entries)
+        .map(|(number, entry)| parse_entry(entry, number))
+        .collect()
 }
 
 /// Returns whether the text after a comma belongs to the certificate subject at the end of `entry`, rather than
@@ -57,24 +55,21 @@ pub fn parse(text: &str) -> Result<Vec<Acl>, AclError> {
 /// comma is escaped.
 fn continues_subject(entry: &str, part: &str) -> bool {
     let is_attribute = || part.split(':').next().is_some_and(|name| name.contains('='));
-    entry.starts_with("x509:") && parse_entry(entry).is_err() && (entry.ends_with('\\') || is_attribute())
+    entry.starts_with("x509:") && parse_entry(entry, 1).is_err() && (entry.ends_with('\\') || is_attribute())
 }
 
-/// Parses one entry of an ACL.
+/// Parses the entry of an ACL that has this number.
 ///
 /// # Errors
 /// If the entry is invalid.
-pub fn parse_entry(entry: &str) -> Result<Acl, AclError> {
-    let form = || AclError::Form(entry.into());
+pub fn parse_entry(entry: &str, number: usize) -> Result<Acl, AclError> {
+    let form = || AclError::Form(number);
     let (scheme, rest) = entry.split_once(':').ok_or_else(form)?;
     let (id, letters) = rest.rsplit_once(':').ok_or_else(form)?;
     let mut perms = Perms::default();
     for letter in letters.chars() {
         let known = LETTERS.iter().find(|(known, _)| *known == letter);
-        let (_, perm) = known.ok_or_else(|| AclError::Perm {
-            letter,
-            entry: entry.into(),
-        })?;
+        let (_, perm) = known.ok_or(AclError::Perm(number))?;
         perms = perms.union(*perm);
     }
     Ok(Acl::new(perms, scheme, id))
@@ -87,6 +82,39 @@ pub fn letters(perms: Perms) -> String {
         .filter(|(_, perm)| perms.grants(*perm))
         .map(|(letter, _)| *letter)
         .collect()
+}
+
+/// Returns whether the server has hidden the entry's password hash.
+pub(crate) fn is_masked(entry: &Acl) -> bool {
+    entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
+}
+
+/// Returns whether the ACL `found` on a server grants nothing beyond `wanted`, as far as the server shows it.
+pub fn is_within(found: &[Acl], wanted: &[Acl]) -> bool {
+    found.iter().all(|found| {
+        let covers = |own: &&Acl| match own.id.scheme.as_str() {
+            "world" => true,
+            // The server replaces this entry with the logins of the client.
+            "auth" => !matches!(found.id.scheme.as_str(), "world" | "ip"),
+            "digest" if is_masked(found) => own.id.without_secret() == found.id.id,
+            _ => own.id == found.id,
+        };
+        let allowed = wanted.iter().filter(covers).fold(0, |bits, own| bits | own.perms.0);
+        found.perms.0 & !allowed == 0
+    })
+}
+
+/// Returns whether a text has the form of an ACL with a password or its hash, even if the ACL is invalid.
+pub fn has_secret(text: &str) -> bool {
+    text.split(',')
+        .filter_map(|entry| entry.split_once(':'))
+        .any(|(scheme, rest)| {
+            let id = match rest.rsplit_once(':') {
+                Some((id, perms)) if perms.chars().all(|letter| "cdrwa".contains(letter)) => id,
+                _ => rest,
+            };
+            scheme.chars().all(char::is_alphanumeric) && Id::new(scheme, id).without_secret() != id
+        })
 }
 
 /// Says for whom the server takes this client, to explain a refusal. Returns `None` for Java servers before 3.7.
@@ -142,16 +170,10 @@ mod tests {
     #[test]
     fn invalid_entries_are_refused() {
         for (text, error) in [
-            ("", AclError::Form(String::new())),
-            ("world:anyone", AclError::Form("world:anyone".into())),
-            ("world:anyone:r,,", AclError::Form(String::new())),
-            (
-                "world:anyone:xr",
-                AclError::Perm {
-                    letter: 'x',
-                    entry: "world:anyone:xr".into(),
-                },
-            ),
+            ("", AclError::Form(1)),
+            ("world:anyone", AclError::Form(1)),
+            ("world:anyone:r,,", AclError::Form(2)),
+            ("world:anyone:xr", AclError::Perm(1)),
         ] {
             assert_eq!(parse(text), Err(error), "{text:?}");
         }

@@ -4,6 +4,7 @@
 //! the session and its watches. [`words`] sends four-letter words, which need no session, and parses the responses.
 //! [`ensemble`] finds the members with them, and sends the requests of [`control`].
 //! On top of the client, [`subtree`] copies and moves trees, [`lock`] takes locks, and [`Changes`] follows a node.
+//! [`inherit`] chooses the ACLs of the znodes that they add.
 //!
 //! The crate does not know about command lines or the server's code, and it does not apply chroots: every
 //! path is a full path on the server. Start reading at [`Client`]. The `session` module contains the background thread
@@ -19,6 +20,7 @@ pub mod ensemble;
 mod error;
 mod frame;
 mod frozen;
+pub mod inherit;
 pub mod json;
 pub mod lock;
 mod protection;

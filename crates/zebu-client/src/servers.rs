@@ -106,6 +106,9 @@ pub enum ServersError {
     /// The string asks for the SRV records of a name, as the client of ZooKeeper 3.10 can.
     #[error("dns-srv:// is not supported; name the servers: HOST:PORT,HOST:PORT")]
     Srv,
+    /// The string is a URL, or has a login in the manner of one. The message leaves it out, because of the password.
+    #[error("the address of a server is not a URL; write HOST:PORT, without a scheme, a user or a password")]
+    Url,
 }
 
 impl Servers {
@@ -118,6 +121,16 @@ impl Servers {
         if text.to_ascii_lowercase().contains("dns-srv://") {
             return Err(ServersError::Srv);
         }
+        let is_marked = |part: &str| part.contains(['@', '?']);
+        // A chroot may have these marks too, and a password may have a slash.
+        match Self::parse_plain(text) {
+            _ if text.contains("://") || text.split('/').next().is_some_and(is_marked) => Err(ServersError::Url),
+            Err(_) if is_marked(text) => Err(ServersError::Url),
+            result => result,
+        }
+    }
+
+    fn parse_plain(text: &str) -> Result<Self, ServersError> {
         let (hosts, chroot) = match text.find('/') {
             Some(at) => text.split_at(at),
             None => (text, ""),

@@ -1,5 +1,6 @@
 //! Access control lists.
 
+use alloc::borrow::Cow;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -53,6 +54,17 @@ impl Id {
         Self {
             scheme: scheme.into(),
             id: id.into(),
+        }
+    }
+
+    /// Returns the name as a log may show it. In `USER:SECRET`, the secret is a password or its hash, and becomes `x`.
+    /// Servers ignore the name of the scheme `auth`, where users often write their login.
+    #[must_use]
+    pub fn without_secret(&self) -> Cow<'_, str> {
+        match (self.scheme.as_str(), self.id.split_once(':')) {
+            ("auth", _) => "".into(),
+            ("ip" | "x509", _) | (_, None) => self.id.as_str().into(),
+            (_, Some((user, _))) => [user, ":x"].concat().into(),
         }
     }
 }

@@ -34,6 +34,6 @@ pub use digest_algorithm::DigestAlgorithm;
 pub use error_code::ErrorCode;
 pub use ids::{Epoch, Millis, SessionId, Sid, WallMillis, Xid, Zxid};
 pub use op::{CreateMode, OpCode};
-pub use secret::Secret;
+pub use secret::{Secret, without_password};
 pub use stat::{Owner, OwnerRules, Stat, StatPersisted};
 pub use value::{Value, ValueRef};

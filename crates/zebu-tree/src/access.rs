@@ -3,7 +3,6 @@
 //! Source: `org.apache.zookeeper.server.ZooKeeperServer.checkACL`, `PrepRequestProcessor.fixupACL`, the classes of
 //! `org.apache.zookeeper.server.auth`.
 
-use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -28,7 +27,7 @@ pub const SASL: &str = "sasl";
 pub const X509: &str = "x509";
 
 /// Name of the SASL superuser. A client with this name matches every `sasl` entry in an ACL.
-pub(crate) const SASL_SUPER: &str = "super";
+pub const SASL_SUPER: &str = "super";
 /// The scheme that matches every client.
 pub(crate) const WORLD: &str = "world";
 /// The only valid name in the [`WORLD`] scheme.
@@ -142,18 +141,8 @@ pub fn masked(acl: &AclList) -> AclList {
     let Some(entries) = acl.entries() else {
         return AclList::OPEN;
     };
-    let mask = |entry: &Acl| match entry.id.id.split_once(':') {
-        Some((user, _)) if entry.id.scheme == DIGEST => {
-            let mut id = String::from(user);
-            id.push_str(":x");
-            Acl {
-                perms: entry.perms,
-                id: Id {
-                    scheme: entry.id.scheme.clone(),
-                    id,
-                },
-            }
-        }
+    let mask = |entry: &Acl| match entry.id.scheme.as_str() {
+        DIGEST => Acl::new(entry.perms, DIGEST, &entry.id.without_secret()),
         _ => entry.clone(),
     };
     AclList::new(entries.iter().map(mask).collect())
@@ -175,7 +164,8 @@ fn is_digest_id(id: &str) -> bool {
 }
 
 /// Returns whether `address` belongs to `network`, which comes from an ACL entry.
-fn address_matches(network: &str, address: &str) -> bool {
+#[must_use]
+pub fn address_matches(network: &str, address: &str) -> bool {
     let Some((network, bits)) = parse_network(network) else {
         return false;
     };

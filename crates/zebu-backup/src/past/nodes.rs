@@ -22,7 +22,11 @@ impl Loaded {
             pending.extend(names.iter().rev().map(|name| child_path(&path, name)));
             nodes.push(self.node(path)?);
         }
-        Some(Subtree { ancestors, nodes })
+        Some(Subtree {
+            ancestors,
+            nodes,
+            fallback_acl: None,
+        })
     }
 
     fn node(&self, path: String) -> Option<Node> {

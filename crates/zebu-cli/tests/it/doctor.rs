@@ -82,21 +82,6 @@ fn strict_examination_fails_if_no_server_answers() {
 }
 
 #[test]
-fn console_that_shows_nodes_to_other_machines_is_named_unless_it_was_chosen() {
-    let dir = tempfile::tempdir().unwrap();
-    for (line, count) in [("", 1), ("console.nodes=all", 0), ("admin.serverAddress=127.0.0.1", 0)] {
-        fs::write(
-            dir.path().join("zoo.cfg"),
-            format!("dataDir=./data\nclientPort=0\n{line}\n"),
-        )
-        .unwrap();
-        let found = facts(&doctor(&["--json", "zoo.cfg"], dir.path()), |_| true);
-        let named = found.iter().filter(|fact| fact.contains("console.nodes"));
-        assert_eq!(named.count(), count, "{line}: {found:?}");
-    }
-}
-
-#[test]
 fn all_commands_report_a_full_disk_with_srvr_alone() {
     let mut command = serve();
     command.args(["-D", "4lw.commands.whitelist=srvr", "-D", "diskReserveInKb=2147483647"]);

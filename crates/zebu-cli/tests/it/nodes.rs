@@ -252,7 +252,7 @@ fn find_deletes_old_and_empty_nodes_but_no_held_lock() {
     );
     assert_eq!(terminal.ok("zebu ls -r /locks"), "/locks/old-7\n/locks/old-7/holder\n");
     assert_eq!(["-type ephemeral -delete", "-delete"].map(count), [1, 2]);
-    terminal.ok("zebu shell create /kept '' world:anyone:cr && zebu put /kept/a 1");
+    terminal.ok("zebu shell create /kept '' world:anyone:cr && zebu shell create /kept/a 1");
     terminal.says(
         "zebu shell find /kept/a -delete",
         1,

@@ -16,10 +16,11 @@ use std::time::{Duration, Instant};
 
 use thiserror::Error;
 use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
-use zebu_proto::{AclList, CreateMode, ErrorCode, OpCode, RequestedAcl, Zxid};
+use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, OpCode, Perms, RequestedAcl, Zxid};
 
 use crate::client::bulk::{TxnFailure, txn_outcome};
-use crate::{Client, ClientError, Connector, child_path, subtree};
+use crate::inherit::{InheritError, NewZnode};
+use crate::{Client, ClientError, Connector, child_path};
 use lease::Lease;
 
 /// What precedes the number in the name of a contender: Curator's, kazoo's, and that of kazoo's readers.
@@ -35,12 +36,24 @@ pub enum LockError {
     /// The server has refused a request, or the session has ended.
     #[error(transparent)]
     Client(#[from] ClientError),
+    /// The contender's znode has no ACL.
+    #[error(transparent)]
+    Acl(InheritError),
     /// The contender's node no longer exists.
     #[error("the znode of this contender was deleted")]
     Deleted,
     /// Numbers no longer give the order of contenders.
     #[error("the sequence counter of the znode has overflowed; delete the znode while nobody holds the lock")]
     Overflow,
+}
+
+impl From<InheritError> for LockError {
+    fn from(error: InheritError) -> Self {
+        match error {
+            InheritError::Client(error) => Self::Client(error),
+            error => Self::Acl(error),
+        }
+    }
 }
 
 /// The place of a contender.
@@ -64,6 +77,8 @@ pub struct Lock {
     /// The start of the names of this contender's node and twin, by which it finds them.
     prefix: String,
     label: String,
+    /// The ACL of the znodes that this contender creates, if they do not inherit one.
+    acl: Option<Vec<Acl>>,
     /// Missing parents are created as containers, unless their paths are at most this long.
     chroot_len: usize,
     /// The paths of this contender's node and twin, once known.
@@ -75,10 +90,17 @@ pub struct Lock {
 
 impl Lock {
     /// Opens a session for the lock at `path`, which begins with `chroot`. `label` becomes the data of the contender's node.
+    /// Without `acl`, new znodes [inherit](crate::inherit) one.
     ///
     /// # Errors
     /// If no session can be opened.
-    pub fn open(connector: &Connector, chroot: &str, path: &str, label: &str) -> Result<Self, ClientError> {
+    pub fn open(
+        connector: &Connector,
+        chroot: &str,
+        path: &str,
+        label: &str,
+        acl: Option<&[Acl]>,
+    ) -> Result<Self, ClientError> {
         let opened = Instant::now();
         let (client, events) = connector.connect_with_bell()?;
         // The form of Curator's names, with a UUID that the session id makes unique.
@@ -91,6 +113,7 @@ impl Lock {
             path: path.to_owned(),
             prefix: format!("{START}{id}-"),
             label: label.to_owned(),
+            acl: acl.map(<[Acl]>::to_vec),
             chroot_len: chroot.len(),
             nodes: None,
             ahead: None,
@@ -190,39 +213,34 @@ impl Lock {
         }
     }
 
-    fn create(&self, starts: &[String; 2]) -> Result<(), ClientError> {
-        let create_child = |start: &String| {
-            MultiOp::Create(CreateRequest {
-                op: OpCode::Create,
-                path: child_path(&self.path, start).into(),
-                data: Some(self.label.as_bytes()),
-                acl: RequestedAcl::List(AclList::OPEN),
-                flags: CreateMode::EphemeralSequential.flags(),
-                ttl_ms: -1,
-            })
+    fn create(&self, starts: &[String; 2]) -> Result<(), InheritError> {
+        let paths = starts.each_ref().map(|start| child_path(&self.path, start));
+        let new = NewZnode {
+            client: &self.client,
+            path: &paths[0],
+            given: self.acl.as_deref(),
+            needed: Perms::READ,
         };
-        let create = |path: &str, mode| self.client.create(path, Some(&[]), AclList::OPEN.to_vec(), mode, -1);
+        let mode_of_parent = |parent: &str| match parent.len() > self.chroot_len {
+            true => CreateMode::Container,
+            false => CreateMode::Persistent,
+        };
         // The server can delete an empty container at any time, so the parents may have to be created again.
         loop {
-            let ops = starts.iter().map(create_child).collect();
+            let acl = AclList::new(new.acl()?);
+            let ops = Vec::from_iter(paths.iter().map(|path| {
+                MultiOp::Create(CreateRequest {
+                    op: OpCode::Create,
+                    path: path.into(),
+                    data: Some(self.label.as_bytes()),
+                    acl: RequestedAcl::List(acl.clone()),
+                    flags: CreateMode::EphemeralSequential.flags(),
+                    ttl_ms: -1,
+                })
+            }));
             match txn_outcome(self.client.write(&Request::Multi(MultiRequest { ops }))) {
-                Err((_, ClientError::Refused(ErrorCode::NoNode))) => {}
-                result => return result.map_err(|(_, error)| error),
-            }
-            for parent in subtree::ancestors(&self.path).chain([self.path.as_str()]) {
-                let mode = if parent.len() > self.chroot_len {
-                    CreateMode::Container
-                } else {
-                    CreateMode::Persistent
-                };
-                let created = match self.client.exists(parent, false) {
-                    Ok(Some(_)) | Err(ClientError::Refused(ErrorCode::NoAuth)) => continue,
-                    result => result.and_then(|_| create(parent, mode)),
-                };
-                match created {
-                    Ok(_) | Err(ClientError::Refused(ErrorCode::NodeExists | ErrorCode::NoNode)) => {}
-                    Err(error) => return Err(error),
-                }
+                Err((_, ClientError::Refused(ErrorCode::NoNode))) => new.create_parents(mode_of_parent, &mut 0)?,
+                result => return result.map_err(|(_, error)| error.into()),
             }
         }
     }

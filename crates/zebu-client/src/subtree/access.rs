@@ -4,6 +4,7 @@
 
 use zebu_proto::{Acl, Perms};
 
+use crate::acl::is_masked;
 use crate::{Client, ClientError};
 
 /// The permissions of a loan. All but reading is so unusual that a later run can recognize a loan that was left behind.
@@ -92,11 +93,6 @@ pub(super) fn interim(old: &[Acl], new: &[Acl]) -> Option<Vec<Acl>> {
         id: entry.id.clone(),
     });
     new.iter().any(reveals).then(|| narrowed.collect())
-}
-
-/// Returns whether the server has hidden the entry's password hash.
-pub(super) fn is_masked(entry: &Acl) -> bool {
-    entry.id.scheme == "digest" && entry.id.id.ends_with(":x")
 }
 
 /// Returns whether two ACLs are equal, as far as the server shows `found`.

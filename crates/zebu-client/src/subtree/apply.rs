@@ -11,7 +11,7 @@ use zebu_proto::{AclList, ErrorCode, Owner, Perms, RequestedAcl};
 
 use super::plan::{Action, Found, Item, Plan, Summary};
 use super::{Number, Rise, SubtreeError, access, rise, txn};
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, acl};
 
 /// Failed transactions in a row. Each is a quarter of the size of the one before, so the last ones have one step.
 const FAILURES_MAX: u32 = 10;
@@ -95,7 +95,7 @@ impl Item {
                 return false;
             }
         };
-        if self.new_children > 0 {
+        if self.new_children > 0 && !self.inherits {
             needed = needed.union(Perms::CREATE);
         }
         let needed = self.rises.iter().map(Rise::needed).fold(needed, Perms::union);
@@ -380,6 +380,10 @@ impl Plan {
         let work = |steps: &[Step]| steps.iter().map(|step| step.work()).sum::<u64>();
         let done = work(&batch).saturating_sub(work(&rest));
         rest.into_iter().rev().for_each(|step| queue.push_front(step));
+        // Another client may have created an ancestor, with another ACL.
+        if decided.iter().any(|index| *index < self.ancestors) {
+            self.inherit_acls(client)?;
+        }
         self.set_working_acls(client, decided.into_iter(), &|| false)?;
         Ok(done)
     }
@@ -550,9 +554,7 @@ impl Plan {
                     (shown, stat) if access::differs_only_in_loans(&shown, wanted) => {
                         acls.push((item, AclList::new(wanted.clone()), stat.aversion));
                     }
-                    (shown, _) if shown.iter().any(access::is_masked) => {
-                        refusals.push((path.clone(), ErrorCode::NoAuth))
-                    }
+                    (shown, _) if shown.iter().any(acl::is_masked) => refusals.push((path.clone(), ErrorCode::NoAuth)),
                     _ => refusals.push((path.clone(), ErrorCode::BadVersion)),
                 },
                 Err(code) => refusals.push((path.clone(), code)),

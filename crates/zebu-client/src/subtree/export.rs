@@ -110,10 +110,9 @@ pub(super) fn node(text: &str) -> Result<(Node, bool), String> {
     if record.acl.is_empty() {
         return Err("the ACL is empty".into());
     }
-    let acl = record
-        .acl
-        .iter()
-        .map(|Grant { scheme, id, perms }| acl::parse_entry(&format!("{scheme}:{id}:{perms}")));
+    let entries = (1..).zip(&record.acl);
+    let acl = entries
+        .map(|(number, Grant { scheme, id, perms })| acl::parse_entry(&format!("{scheme}:{id}:{perms}"), number));
     let states_data = record.data.is_some() || record.data_base64.is_some();
     let node = Node {
         acl: acl.collect::<Result<_, _>>().map_err(|error| error.to_string())?,

@@ -24,7 +24,7 @@ use std::iter;
 
 use zebu_proto::client::unchanged::Unchanged;
 use zebu_proto::client::{MultiOp, MultiRequest, Request, response};
-use zebu_proto::{AclList, CreateMode, ErrorCode, Owner, Stat, path};
+use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, Owner, Perms, Stat, path};
 
 use super::{RESERVED, ancestors, relative, sequence, txn};
 use crate::client::bulk::txn_outcome;
@@ -205,7 +205,9 @@ impl<'a> Guard<'a> {
             (child_path(&node.path, &format!("{PROOF}{session}{end}")), owner)
         }));
         let requests = iter::zip(nodes, &pins).map(|(node, (pin, owner))| {
-            let create = txn::create(pin, None, AclList::OPEN, *owner);
+            // Nobody can store anything in a pin, and nobody who walks the subtree stumbles over one.
+            let acl = AclList::new(vec![Acl::new(Perms::READ, "world", "anyone")]);
+            let create = txn::create(pin, None, acl, *owner);
             let (path, version) = (node.path.as_str().into(), node.stat.version);
             // The delete shows that the ACL lets this client remove the pin.
             let ops = vec![

@@ -22,7 +22,8 @@ mod walk;
 use thiserror::Error;
 use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
 
-use crate::{Client, ClientError, child_path, txn};
+use crate::inherit::InheritError;
+use crate::{Client, ClientError, acl, child_path, txn};
 pub use delete::{Extent, prune, remove, remove_at_once};
 pub use fit::SIZE_PROBE_PATH;
 pub use guard::{Fate, PIN_ADVICE, PROOF};
@@ -103,17 +104,23 @@ impl Node {
 #[derive(Clone, Debug)]
 pub struct Subtree {
     /// The nodes between `/` and the subtree's root, top down. They are created if missing, and never changed.
+    /// Open ones [inherit](crate::inherit) their ACL instead.
     pub ancestors: Vec<Node>,
     /// The root and the nodes below it, parents before their children.
     pub nodes: Vec<Node>,
+    /// The ACL for missing ancestors that cannot inherit one.
+    pub fallback_acl: Option<Vec<Acl>>,
 }
 
 impl Subtree {
     /// Returns a subtree with [open](Node::open) ancestors.
     pub fn new(nodes: Vec<Node>) -> Self {
         let root = nodes.first().map_or("/", |root| &root.path);
-        let ancestors = ancestors(root).map(Node::open).collect();
-        Self { ancestors, nodes }
+        Self {
+            ancestors: ancestors(root).map(Node::open).collect(),
+            nodes,
+            fallback_acl: None,
+        }
     }
 }
 
@@ -132,6 +139,9 @@ pub enum SubtreeError {
     /// The server has replaced the password hashes of an ACL. A copy with that ACL would lock its owner out.
     #[error("the server hides the ACL of {0} from clients without the admin permission")]
     Masked(String),
+    /// This missing ancestor cannot inherit an ACL.
+    #[error("{0} is missing, and {1}")]
+    Inherit(String, InheritError),
     /// The path is `/zookeeper` or below it.
     #[error("{0} belongs to the servers, and cannot be written or moved")]
     Reserved(String),
@@ -228,7 +238,7 @@ pub fn read<'a>(
         let Some(stat) = entry.stat else {
             return Err(SubtreeError::Read(entry.path, ClientError::Refused(ErrorCode::NoAuth)));
         };
-        if entry.acl.iter().any(access::is_masked) {
+        if entry.acl.iter().any(acl::is_masked) {
             return Err(SubtreeError::Masked(entry.path));
         }
         parents.truncate(entry.depth + 1);

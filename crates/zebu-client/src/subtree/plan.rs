@@ -5,12 +5,13 @@ use std::iter;
 
 use zebu_proto::client::{Request, response};
 use zebu_proto::jute::DecodeError;
-use zebu_proto::{Acl, ErrorCode, Owner, Perms, SessionId, Stat, Zxid, path};
+use zebu_proto::{Acl, AclList, ErrorCode, Owner, Perms, SessionId, Stat, Zxid, path};
 
 use super::apply::Written;
 use super::{Node, Numbers, Rise, Subtree, SubtreeError, access, is_reserved};
 use crate::client::bulk::Answer;
-use crate::{Client, ClientError};
+use crate::inherit::{self, InheritError, NewZnode};
+use crate::{Client, ClientError, acl};
 
 /// How many nodes are compared together. Each may have a megabyte of data.
 pub(super) const COMPARED: usize = 256;
@@ -79,6 +80,8 @@ pub struct Plan {
     pub(super) items: Vec<Item>,
     /// How many items are ancestors.
     pub(super) ancestors: usize,
+    /// See [`Subtree::fallback_acl`].
+    fallback_acl: Option<Vec<Acl>>,
     existing: Existing,
     /// See [`access::loan`]. `None` until an item needs it.
     pub(super) loan: Option<Acl>,
@@ -100,6 +103,8 @@ pub(super) struct Item {
     pub(super) created: Option<Zxid>,
     /// The `czxid` that [`Plan::overtaken`] has approved. The data of no other node may be set.
     pub(super) approved: Option<Zxid>,
+    /// Whether the node is a missing ancestor with an inherited ACL, which lets the client create children.
+    pub(super) inherits: bool,
     /// Whether the node exists with an ACL that does not surely grant everything.
     pub(super) is_protected: bool,
     /// Whether the node exists, and the client may read its ACL.
@@ -157,7 +162,7 @@ impl Found {
             .iter()
             .any(|entry| matches!(&*entry.id.scheme, "digest" | "auth"));
         match &self.acl {
-            Some(shown) if shown.iter().any(access::is_masked) => has_logins,
+            Some(shown) if shown.iter().any(acl::is_masked) => has_logins,
             Some(shown) => access::differs_only_in_loans(shown, &node.acl),
             None => !access::surely_grants(&node.acl, Perms::READ),
         }
@@ -195,14 +200,18 @@ impl Plan {
     /// that it has compared. `/zookeeper` is left out of `/`.
     ///
     /// # Errors
-    /// If the nodes form no tree, their root is in `/zookeeper`, or the session fails.
+    /// If the nodes form no tree, their root is in `/zookeeper`, a missing ancestor gets no ACL, or the session fails.
     pub fn new(
         client: &Client,
         subtree: Subtree,
         existing: Existing,
         progress: &dyn Fn(u64),
     ) -> Result<Self, SubtreeError> {
-        let Subtree { mut ancestors, nodes } = subtree;
+        let Subtree {
+            mut ancestors,
+            nodes,
+            fallback_acl,
+        } = subtree;
         match nodes.first().map(|root| root.path.as_str()) {
             Some(root) if is_reserved(root) => return Err(SubtreeError::Reserved(root.to_owned())),
             Some("/") => {}
@@ -212,6 +221,7 @@ impl Plan {
         let mut plan = Self {
             ancestors: ancestors.len(),
             items: items(ancestors.into_iter().chain(nodes).collect())?,
+            fallback_acl,
             existing,
             loan: None,
             earlier_loan: None,
@@ -235,8 +245,38 @@ impl Plan {
             let Item { parent, action, .. } = plan.items[index];
             plan.items[parent].new_children += u32::from(action == Action::Create);
         }
+        plan.inherit_acls(client)?;
         plan.plan_rises(client)?;
         Ok(plan)
+    }
+
+    /// Lets the missing ancestors inherit their ACL, down to the first that is protected in the source.
+    pub(super) fn inherit_acls(&mut self, client: &Client) -> Result<(), SubtreeError> {
+        let ancestors = &mut self.items[..self.ancestors];
+        let last_found = ancestors.iter().rposition(|item| item.action != Action::Create);
+        let missing = ancestors.iter_mut().skip(last_found.map_or(0, |last| last + 1));
+        let is_heir = |item: &&mut Item| item.inherits || item.node.acl == AclList::OPEN.to_vec();
+        let missing = Vec::from_iter(missing.take_while(is_heir));
+        let Some(first) = missing.first() else {
+            return Ok(());
+        };
+        let (path, needed) = (&first.node.path, inherit::OF_PARENT);
+        let first = NewZnode {
+            client,
+            path,
+            given: None,
+            needed,
+        };
+        let (acl, inherits) = match (first.acl(), &self.fallback_acl) {
+            (Ok(acl), _) => (acl, true),
+            (Err(InheritError::Client(error)), _) => return Err(SubtreeError::Write(path.clone(), error)),
+            (Err(_), Some(acl)) => (acl.clone(), false),
+            (Err(error), None) => return Err(SubtreeError::Inherit(path.clone(), error)),
+        };
+        for item in missing {
+            (item.node.acl, item.inherits) = (acl.clone(), inherits);
+        }
+        Ok(())
     }
 
     /// Returns the missing ancestors, and all nodes of the subtree.
@@ -381,7 +421,7 @@ impl Plan {
             self.earlier_loan = shown.and_then(|shown| shown.last().cloned());
         }
         item.may_be_lent = shown.is_some_and(|shown| access::may_have_loan(shown, &item.node.acl));
-        item.is_masked = shown.is_some_and(|shown| shown.iter().any(access::is_masked));
+        item.is_masked = shown.is_some_and(|shown| shown.iter().any(acl::is_masked));
         item.has_own_data = found.is_some_and(|found| found.has_own_data(&item.node));
         let hides_data = item.has_own_data && item.action == Action::Update { data: true, acl: true };
         item.interim_acl = hides_data
@@ -413,6 +453,7 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
         found: None,
         created: None,
         approved: None,
+        inherits: false,
         is_protected: false,
         shows_acl: false,
         is_lent: false,

@@ -18,7 +18,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zebu_client::ensemble::{Known, likely_clients};
-use zebu_client::{Server, Servers};
+use zebu_client::{Server, Servers, ServersError};
 use zebu_proto::Sid;
 use zebu_server::Config;
 use zebu_server::config::explain;
@@ -163,10 +163,6 @@ impl Doctor {
                 format!("a server accepts the settings in {}; {see}", file.display()),
             ),
         }
-        if let Some(notice) = config.console_notice() {
-            // This is the default, so it does not fail `--strict`.
-            findings.note("console", notice.kind.to_string(), "");
-        }
         Some(config)
     }
 }
@@ -177,7 +173,8 @@ fn subjects(subjects: &[String]) -> Result<(Option<PathBuf>, Vec<Server>), Strin
     let mut file = None;
     let mut servers = Vec::new();
     for subject in subjects {
-        if subject.contains('/') || subject.ends_with(".cfg") || Path::new(subject).is_file() {
+        let is_path = subject.contains('/') && Servers::parse(subject) != Err(ServersError::Url);
+        if is_path || subject.ends_with(".cfg") || Path::new(subject).is_file() {
             if file.replace(PathBuf::from(subject)).is_some() {
                 return Err(format!("{subject}: name only one configuration file"));
             }

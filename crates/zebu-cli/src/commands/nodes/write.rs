@@ -5,12 +5,14 @@ use std::io::{self, IsTerminal as _, Write};
 
 use clap::Args;
 use serde_json::json;
+use zebu_client::inherit::{InheritError, NewZnode};
 use zebu_client::subtree::import::TOO_DEEP;
-use zebu_client::{Client, ClientError, subtree};
-use zebu_proto::{AclList, CreateMode, ErrorCode, path};
+use zebu_client::{ClientError, acl, subtree};
+use zebu_proto::{CreateMode, ErrorCode, Perms};
 
 use super::{CODES, Fault, Options};
 use crate::common::exit_codes::{self, Failure};
+use crate::common::new_acl::{self, AclOption};
 use crate::common::path::{NodePath, argument};
 use crate::common::size::size;
 use crate::common::value::{self, SMALL_BYTES_MAX};
@@ -22,7 +24,7 @@ const UNKNOWN_OUTCOME: &str = "the change may or may not have been made";
 
 /// Set the value of a znode, byte for byte.
 ///
-/// If the znode or its parents are missing, they are created with an ACL that lets everybody do everything.
+/// If the znode or its parents are missing, they are created with the ACL of the nearest existing ancestor.
 #[derive(Args)]
 #[command(after_help = exit_codes::help("Examples:
   zebu put /app/greeting 'hello world'
@@ -43,19 +45,33 @@ pub(crate) struct Put {
     #[arg(long, conflicts_with = "version")]
     new: bool,
     #[command(flatten)]
+    acl: AclOption,
+    #[command(flatten)]
     options: Options,
 }
 
 impl Put {
     pub(super) fn run(&self, out: &mut dyn Write) -> Result<(), Fault> {
+        let acl = self.acl.parse()?;
         let value = self.value()?;
         let version = self.options.in_session(|client, chroot| {
             let full = chroot.full(&self.path);
             if zebu_tree::is_too_deep(&full) && !matches!(client.exists(&full, false), Ok(Some(_))) {
                 return Err(Failure::of_server(format!("the znode {TOO_DEEP}")).into());
             }
-            let mut parents = 0;
-            self.write(client, &full, &value, &mut parents).map_err(|error| {
+            let (given, needed, mut parents) = (acl.as_deref(), Perms::READ.union(Perms::WRITE), 0);
+            let znode = NewZnode {
+                client,
+                path: &full,
+                given,
+                needed,
+            };
+            self.check_acl(&znode)?;
+            self.write(&znode, &value, &mut parents).map_err(|error| {
+                let InheritError::Client(error) = error else {
+                    let refusal = ClientError::Refused(ErrorCode::NoAuth);
+                    return Fault::at(&self.path, refusal).advised(&new_acl::explain(&error));
+                };
                 let limit = format!(
                     "the server's jute.maxbuffer may be too small for {}",
                     size(value.len() as u64)
@@ -92,52 +108,43 @@ impl Put {
         value::read_input().map_err(|error| Failure::of_server(format!("cannot read standard input: {error}")))
     }
 
+    /// Refuses to store the value in an existing znode that is more open than the user has asked for.
+    fn check_acl(&self, znode: &NewZnode<'_>) -> Result<(), Fault> {
+        let Some(given) = znode.given.filter(|_| !self.new) else {
+            return Ok(());
+        };
+        match znode.client.acl(znode.path) {
+            Ok((found, _)) if !acl::is_within(&found, given) => Err(Failure::of_server(format!(
+                "{} exists, and its ACL allows more than --acl; change it with setAcl in zebu shell, or leave out --acl",
+                self.path
+            ))
+            .into()),
+            Ok(_) | Err(ClientError::Refused(ErrorCode::NoNode | ErrorCode::NoAuth)) => Ok(()),
+            Err(error) => Err(Fault::at(&self.path, error)),
+        }
+    }
+
     /// Returns the new version, or `None` if the node was created. Counts the `parents` that it creates.
-    fn write(
-        &self,
-        client: &Client,
-        full: &str,
-        value: &[u8],
-        parents: &mut usize,
-    ) -> Result<Option<i32>, ClientError> {
+    fn write(&self, znode: &NewZnode<'_>, value: &[u8], parents: &mut usize) -> Result<Option<i32>, InheritError> {
+        let (client, path, mode) = (znode.client, znode.path, CreateMode::Persistent);
         let mut conflict = ErrorCode::NoNode;
         for _ in 0..ATTEMPTS_MAX {
             if !self.new {
-                match client.set_data(full, Some(value), self.version.unwrap_or(-1)) {
+                match client.set_data(path, Some(value), self.version.unwrap_or(-1)) {
                     Err(ClientError::Refused(ErrorCode::NoNode)) if self.version.is_none() => {}
-                    result => return result.map(|stat| Some(stat.version)),
+                    result => return Ok(Some(result?.version)),
                 }
             }
             // Try the node before creating its parents. If the server refuses the value, nothing has been created.
-            match create(client, full, value) {
-                Err(ClientError::Refused(ErrorCode::NoNode)) => create_parents(client, full, parents)?,
+            match client.create(path, Some(value), znode.acl()?, mode, -1) {
+                Ok(_) => return Ok(None),
+                Err(ClientError::Refused(ErrorCode::NoNode)) => znode.create_parents(|_| mode, parents)?,
                 Err(ClientError::Refused(code @ ErrorCode::NodeExists)) if !self.new => conflict = code,
-                result => return result.map(|()| None),
+                Err(error) => return Err(error.into()),
             }
         }
-        Err(ClientError::Refused(conflict))
+        Err(ClientError::Refused(conflict).into())
     }
-}
-
-fn create(client: &Client, path: &str, value: &[u8]) -> Result<(), ClientError> {
-    let created = client.create(path, Some(value), AclList::OPEN.to_vec(), CreateMode::Persistent, -1);
-    created.map(drop)
-}
-
-/// Looks for the missing parents from below, because the ACLs further up may forbid even the attempt to create a node.
-fn create_parents(client: &Client, path: &str, created: &mut usize) -> Result<(), ClientError> {
-    let (mut missing, mut parent) = (Vec::new(), path::event_parent(path));
-    while parent != "/" && matches!(client.exists(parent, false), Ok(None)) {
-        missing.push(parent);
-        parent = path::event_parent(parent);
-    }
-    missing
-        .iter()
-        .rev()
-        .try_for_each(|parent| match create(client, parent, b"") {
-            Err(ClientError::Refused(ErrorCode::NodeExists | ErrorCode::NoNode)) => Ok(()),
-            result => result.map(|()| *created += 1),
-        })
 }
 
 /// Delete a znode.

@@ -16,11 +16,12 @@ use clap::Args;
 use rustix::process::Signal;
 use zebu_client::lock::{self, LockError, Turn};
 use zebu_client::{Client, ClientError, Connector};
-use zebu_proto::Zxid;
+use zebu_proto::{Acl, Zxid};
 
 use super::guard::{self, Deadlines, Guard, Order};
 use super::{Script, say};
 use crate::common::exit_codes::{self, Failure, INVALID_ARGUMENTS};
+use crate::common::new_acl::{self, AclOption};
 use crate::common::options;
 use crate::common::path::Chroot;
 use crate::common::processes::{self, Origin, unsupervised};
@@ -69,6 +70,8 @@ pub(crate) struct Lock {
     #[arg(long, hide = true)]
     guard: Option<u32>,
     #[command(flatten)]
+    acl: AclOption,
+    #[command(flatten)]
     script: Script,
 }
 
@@ -87,6 +90,7 @@ impl Lock {
         if let Some(pipe) = self.guard {
             return guard::run(pipe, &self.script.command);
         }
+        let acl = self.acl.parse()?;
         let (connector, chroot) = self.script.target()?;
         let path = chroot.full(&self.script.path);
         let (sender, news) = sync_channel(16);
@@ -96,7 +100,7 @@ impl Lock {
             _ = signals.send(News::Signal(signal, origin))
         })?;
         thread::spawn(move || {
-            let Err(error) = compete(&connector, &chroot, &path, &sender);
+            let Err(error) = compete(&connector, &chroot, &path, acl.as_deref(), &sender);
             sender.send(News::Failed(error))
         });
         let mut session = None;
@@ -135,6 +139,7 @@ impl Lock {
                     processes::code(ExitStatus::from_raw(signal.as_raw())),
                     "interrupted".into(),
                 ),
+                Ok(News::Failed(LockError::Acl(error))) => (1, new_acl::explain(&error)),
                 Ok(News::Failed(error)) => (1, error.to_string()),
                 Err(_) if is_queued => (BUSY.0, "another client holds the lock".into()),
                 Err(_) => (1, "the servers do not answer".into()),
@@ -184,13 +189,14 @@ fn compete(
     connector: &Connector,
     chroot: &Chroot,
     path: &str,
+    acl: Option<&[Acl]>,
     news: &SyncSender<News>,
 ) -> Result<Infallible, LockError> {
     let report = |item| news.send(item).map_err(|_| ClientError::Closed);
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let label = format!("{}@{}", std::process::id(), host.trim());
     let open = || {
-        let lock = lock::Lock::open(connector, chroot.as_str(), path, &label)?;
+        let lock = lock::Lock::open(connector, chroot.as_str(), path, &label, acl)?;
         report(News::Session(lock.client().clone())).map(|()| lock)
     };
     let mut lock = open()?;
@@ -201,7 +207,7 @@ fn compete(
             Ok(Turn::Behind(holder)) => report(News::Behind(holder))?,
             Ok(Turn::Unknown) => {}
             Err(LockError::Client(error)) if !error.is_expiry() => return Err(error.into()),
-            Err(error @ LockError::Overflow) => return Err(error),
+            Err(error @ (LockError::Overflow | LockError::Acl(_))) => return Err(error),
             // The command has not started, so this contender can simply queue again.
             Err(LockError::Client(_) | LockError::Deleted) => match open() {
                 Err(error) if error.may_pass() || error.is_expiry() => {}

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use zebu_client::{Client, ClientConfig, ClientError, Event, FrozenTree, Protection, Servers, SessionState};
 use zebu_proto::Secret;
 
+use super::command::secrets;
 use super::error::ShellError;
 use super::events::state_name;
 use crate::common::path::Chroot;
@@ -224,14 +225,21 @@ impl Context {
         self.history.get(index).map(Vec::as_slice)
     }
 
-    /// Returns the most recent history lines and their numbers.
+    /// Returns the most recent history lines and their numbers. Of a line with a password, only the command is shown.
     pub(crate) fn last_lines(&self) -> Vec<(usize, String)> {
+        let shown = |line: &[u8]| {
+            let text = String::from_utf8_lossy(line);
+            match text.split_whitespace().next().filter(|_| secrets::is_in_line(line)) {
+                Some(command) => format!("{command} ..."),
+                None => text.into_owned(),
+            }
+        };
         let skipped = self.history.len().saturating_sub(HISTORY_SHOWN);
         self.history
             .iter()
             .enumerate()
             .skip(skipped)
-            .map(|(index, line)| (self.history_start + index, String::from_utf8_lossy(line).into_owned()))
+            .map(|(index, line)| (self.history_start + index, shown(line)))
             .collect()
     }
 }

@@ -188,6 +188,9 @@ impl TransferError {
             Self::Subtree(SubtreeError::Masked(_)) => {
                 "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
             }
+            Self::Subtree(SubtreeError::Inherit(..)) => {
+                "nothing was changed; addauth or --auth-file presents credentials. Or create the parents first; cp and import also take an ACL with -acl"
+            }
             Self::Begun(SubtreeError::PartlyMoved(..)) => {
                 "once the cause is gone, the same command with -keep does the rest. Let no client write to the target until then, and no producer to the source: a new sequential znode can get the name of one on the other side"
             }
@@ -343,7 +346,9 @@ impl ShellError {
         match self {
             Self::Client { error, .. } => error.code(),
             Self::PartlyDone { error, .. } | Self::Stranger(error, _) => error.code(),
-            Self::Denied { .. } => Some(ErrorCode::NoAuth),
+            Self::Denied { .. } | Self::Transfer(TransferError::Subtree(SubtreeError::Inherit(..))) => {
+                Some(ErrorCode::NoAuth)
+            }
             Self::Frozen => Some(ErrorCode::NotReadOnly),
             Self::Transfer(TransferError::Exists(_)) => Some(ErrorCode::NodeExists),
             Self::Transfer(TransferError::Subtree(SubtreeError::Write(_, error))) => error.code(),

@@ -17,6 +17,7 @@ use rustyline::validate::Validator;
 use rustyline::{CompletionType, Config, Editor, ExternalPrinter, Helper};
 use zebu_client::Servers;
 
+use super::command::secrets;
 use super::complete::complete;
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
@@ -143,8 +144,9 @@ fn read_line(editor: &mut Editor<Completion, DefaultHistory>, prompt: &str) -> R
 /// Returns whether a line should be saved in the history file. Blank lines and lines containing credentials are not
 /// saved.
 fn is_worth_saving(text: &str) -> bool {
-    let firsts = || text.lines().filter_map(|line| line.split_whitespace().next());
-    firsts().next().is_some() && !firsts().any(|first| first.eq_ignore_ascii_case("addauth"))
+    // Pasted text can be one command with a long value, or many commands.
+    let mut commands = text.lines().chain([text]);
+    !text.trim().is_empty() && !commands.any(|command| secrets::is_in_line(command.as_bytes()))
 }
 
 /// Prints events above the line that the user is typing.

@@ -284,7 +284,12 @@ fn output(format: Format) -> Box<dyn Write> {
 /// Returns the command line for `words`, if they are a command of the shell that was typed directly after `zebu`.
 pub(crate) fn command_line(words: &[OsString]) -> Option<String> {
     let mut words = Vec::from_iter(words.iter().map(|word| word.to_string_lossy()));
-    Spec::find(words.first()?)?;
+    let name = Spec::find(words.first()?)?.name;
+    if command::secrets::is_in(&Vec::from_iter(
+        words.iter().map(|word| Word::plain(word.as_bytes().into())),
+    )) {
+        return Some(format!("zebu shell {name} ..."));
+    }
     let is_server = |pair: &[Cow<'_, str>]| ["-s", "--server"].contains(&&*pair[0]) && command::is_address(&pair[1]);
     if let Some(at) = words.windows(2).position(is_server) {
         words[..at + 2].rotate_right(2);

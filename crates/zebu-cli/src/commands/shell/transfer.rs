@@ -170,9 +170,11 @@ impl Job<'_> {
             return Err(SubtreeError::Reserved(node.path.clone()).into());
         }
         let bar = progress("comparing", Some(nodes.len() as u64));
-        let mut plan = Plan::new(self.client, Subtree::new(nodes), self.existing(), &|count| {
-            bar.inc(count)
-        })?;
+        let subtree = Subtree {
+            fallback_acl: self.transfer.acl.clone(),
+            ..Subtree::new(nodes)
+        };
+        let mut plan = Plan::new(self.client, subtree, self.existing(), &|count| bar.inc(count))?;
         drop(bar);
         self.review(&mut plan)?;
         let bar = progress("writing", Some(plan.work()));

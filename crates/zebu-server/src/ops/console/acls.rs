@@ -73,7 +73,7 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
 pub(super) fn parse(shared: &Shared, body: &[u8]) -> Result<Vec<Acl>, Refusal> {
     let grants: Vec<Grant> = serde_json::from_slice(body)
         .map_err(|error| Refusal::bad_parameter(format!("This is not a list of ACL entries: {error}.")))?;
-    let entry = |grant: Grant| {
+    let entry = |(number, grant): (usize, Grant)| {
         let id = match grant.password {
             None => grant.id,
             Some(_) if grant.scheme != access::DIGEST || grant.id.contains(':') => {
@@ -82,10 +82,10 @@ pub(super) fn parse(shared: &Shared, body: &[u8]) -> Result<Vec<Acl>, Refusal> {
             }
             Some(password) => auth::digest(shared.clients.auth.algorithm, &format!("{}:{password}", grant.id)),
         };
-        let entry = acl::parse_entry(&format!("{}:{id}:{}", grant.scheme, grant.perms));
+        let entry = acl::parse_entry(&format!("{}:{id}:{}", grant.scheme, grant.perms), number);
         entry.map_err(|error| Refusal::bad_parameter(sentence(error)))
     };
-    grants.into_iter().map(entry).collect()
+    (1..).zip(grants).map(entry).collect()
 }
 
 /// Returns the permissions that the caller has on the node now, and would not have with `acl`.

@@ -1,5 +1,6 @@
 //! Checks, previews and writes the nodes of an upload, a copy or a move.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
@@ -9,7 +10,7 @@ use zebu_client::size::size;
 use zebu_client::subtree::import::TOO_DEEP;
 use zebu_client::subtree::{self, Action, Change, Existing, Plan, Subtree, SubtreeError, Way, cautions};
 use zebu_http::{Request, StatusCode};
-use zebu_proto::{Acl, Perms, path};
+use zebu_proto::{Acl, AclList, Perms, path};
 use zebu_tree::is_too_deep;
 
 use super::acl_changes::AclChanges;
@@ -99,7 +100,7 @@ pub(super) fn check(shared: &Shared, caller: &Caller, subtree: &Subtree, limits:
             return Err(Refusal::bad_parameter(format!("A znode {TOO_DEEP}.")));
         }
     }
-    let (mut new_acls, mut compared_bytes) = (HashMap::<&str, &[Acl]>::new(), 0);
+    let (mut new_acls, mut compared_bytes) = (HashMap::<&str, Cow<'_, [Acl]>>::new(), 0);
     let ancestors = subtree.ancestors.iter().map(|node| (node, false));
     for (node, is_imported) in ancestors.chain(subtree.nodes.iter().map(|node| (node, true))) {
         let replica = nodes::serving(shared)?;
@@ -114,7 +115,13 @@ pub(super) fn check(shared: &Shared, caller: &Caller, subtree: &Subtree, limits:
             }
         }
         let Some(found) = found else {
-            new_acls.insert(node.path.as_str(), &node.acl[..]);
+            let acl = match tree.node(parent) {
+                _ if is_imported || parent == "/" => Cow::from(&node.acl),
+                // The plan lets a missing ancestor inherit its ACL.
+                Some(parent) => parent.acl().to_vec().into(),
+                None => new_acls.get(parent).cloned().unwrap_or_default(),
+            };
+            new_acls.insert(node.path.as_str(), acl);
             continue;
         };
         // Even a node that is kept may get a higher counter or version.
@@ -220,16 +227,18 @@ impl Notes {
             };
             Some(json!({ "path": change.path, "action": action, "setsAcl": sets_acl(&change) }))
         });
-        let parents = plan
-            .changes()
-            .map(|change| change.path)
-            .take_while(|path| *path != root);
-        let parents = Vec::from_iter(parents.map(str::to_owned));
-        let opened = (!parents.is_empty()).then(|| {
-            let named = cautions::first_few(parents.iter().cloned(), parents.len());
-            format!("these missing parents get an ACL that lets everybody do everything: {named}")
+        let parents = Vec::from_iter(plan.changes().take_while(|change| change.path != root));
+        let about_parents = parents.first().map(|first| {
+            let named = cautions::first_few(parents.iter().map(|change| change.path.to_owned()), parents.len());
+            match first.acl == AclList::OPEN.to_vec() {
+                true => format!("these missing parents get an ACL that lets everybody do everything: {named}"),
+                false => format!(
+                    "these missing parents get the ACL of {}: {named}",
+                    path::event_parent(first.path)
+                ),
+            }
         });
-        let warnings = opened.into_iter().chain(self.warnings).chain(cautions::of(plan));
+        let warnings = about_parents.into_iter().chain(self.warnings).chain(cautions::of(plan));
         let counts = plan.summary();
         json!({
             "path": root,

@@ -142,6 +142,14 @@ impl From<SubtreeError> for Refusal {
             SubtreeError::Ephemeral(_) => ErrorCode::NoChildrenForEphemerals.into(),
             SubtreeError::Session(cause) | SubtreeError::Read(_, cause) | SubtreeError::Write(_, cause) => cause.into(),
             SubtreeError::Masked(_) => ErrorCode::NoAuth.into(),
+            SubtreeError::Inherit(..) => {
+                let advice = "Log in, or create the parent first and choose its access.";
+                return Self {
+                    text,
+                    ..ErrorCode::NoAuth.into()
+                }
+                .and(advice);
+            }
             SubtreeError::Reserved(_) | SubtreeError::Misplaced(_) | SubtreeError::Overlap(..) => {
                 ErrorCode::BadArguments.into()
             }

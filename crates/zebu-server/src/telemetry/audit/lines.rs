@@ -297,7 +297,7 @@ const fn mode_name(mode: CreateMode) -> &'static str {
     }
 }
 
-/// Appends an ACL's entries without separators, as Java ZooKeeper does.
+/// Appends an ACL's entries without separators, as Java ZooKeeper does, but without passwords and their hashes.
 fn write_acl(out: &mut Vec<u8>, acl: &RequestedAcl) {
     let RequestedAcl::List(list) = acl else { return };
     let Some(entries) = list.entries() else {
@@ -305,7 +305,7 @@ fn write_acl(out: &mut Vec<u8>, acl: &RequestedAcl) {
     };
     for Acl { perms, id } in entries {
         field(out, "", &id.scheme);
-        field(out, ":", &id.id);
+        field(out, ":", &id.without_secret());
         out.push(b':');
         let letters = [
             (Perms::CREATE, b'c'),

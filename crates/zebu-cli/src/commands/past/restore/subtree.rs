@@ -105,7 +105,12 @@ impl Restore {
             Existing::Keep
         };
         let bar = progress("comparing", Some(subtree.nodes.len() as u64));
-        let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more)).map_err(failed)?;
+        let mut plan = Plan::new(client, subtree, existing, &|more| bar.inc(more)).map_err(|error| match error {
+            SubtreeError::Inherit(..) => failed(format_args!(
+                "{error}. Nothing was changed. Log in, or first create the parent with zebu put --acl"
+            )),
+            error => failed(error),
+        })?;
         drop(bar);
         // A queue that an application has created again needs its counter, and the source knows the kinds of nodes.
         let may_be_container = |node: &Node| node.owner == Owner::Container || later_containers.contains(&node.path);

@@ -1,5 +1,6 @@
 //! Parses words into commands.
 
+pub(super) mod secrets;
 mod server;
 pub(super) mod trees;
 mod usage;
@@ -245,6 +246,11 @@ impl Command {
     /// # Errors
     /// Same as [`Command::parse`].
     pub(crate) fn read(words: &[Word], surplus: Surplus) -> Result<Option<Parsed>, UsageError> {
+        secrets::hide(words, Self::read_openly(words, surplus))
+    }
+
+    /// Like [`Command::read`], but the error or the remark can contain a password.
+    fn read_openly(words: &[Word], surplus: Surplus) -> Result<Option<Parsed>, UsageError> {
         let Some((name, rest)) = words.split_first() else {
             return Ok(None);
         };

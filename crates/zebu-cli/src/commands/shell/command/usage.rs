@@ -77,6 +77,9 @@ pub(crate) enum UsageError {
     /// ZooKeeper's.
     #[error("No redoing redos")]
     RedoOfRedo,
+    /// The words are invalid, and one of them may be a password.
+    #[error("the arguments are not valid; they are not repeated here, because they may contain a password")]
+    Secret,
     /// The path is invalid.
     #[error(transparent)]
     Path(#[from] PathError),
@@ -125,6 +128,7 @@ impl UsageError {
             Self::Option { option, .. } => {
                 usage().map(|usage| format!("{usage}; to pass -{option} as an argument, quote it or put -- before it"))
             }
+            Self::Secret => usage().map(|usage| format!("{usage}; words with blanks in them need quotes: 'a b'")),
             Self::OptionValue { .. }
             | Self::Repeated(_)
             | Self::Missing { .. }

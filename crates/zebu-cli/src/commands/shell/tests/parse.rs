@@ -338,11 +338,11 @@ fn usage_errors_name_the_reason() {
         ),
         (
             "create /a x world:anyone",
-            "\"world:anyone\" is not of the form scheme:id:perms",
+            "entry 1 of the ACL is not of the form scheme:id:perms",
         ),
         (
             "setAcl /a world:anyone:q",
-            "'q' in \"world:anyone:q\" is not a permission",
+            "entry 1 of the ACL must end in permissions, which are the letters c, d, r, w and a",
         ),
         (
             "addWatch -m both /a",

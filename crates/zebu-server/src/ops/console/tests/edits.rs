@@ -83,7 +83,7 @@ fn remote_user_must_be_named_for_every_node_of_a_subtree() {
         file(&["/own/app/deep", "/own/app/deep/open"], OWN),
         file(&["/own/app/deep/open/new"], OWN),
         file(&["/own/new", "/own/new/child"], OPEN),
-        file(&["/own/missing/new"], OWN),
+        file(&["/own/app/deep/open/missing/new"], OWN),
     ] {
         trial.assert_refused(ALICE_ELSEWHERE, Method::POST, upload, &refused, 403);
     }

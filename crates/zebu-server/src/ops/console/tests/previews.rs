@@ -77,8 +77,13 @@ fn preview_counts_all_changes_and_keeps_those_that_open_a_node() {
 fn preview_warns_of_an_open_child_of_a_protected_node() {
     let trial = Trial::start();
     trial.create("/own&access=own", "");
-    let preview = trial.must(ALICE, Method::POST, "subtree?dryRun=true", &file(&["/own/a/b"], OWN));
+    let preview = trial.must(ALICE, Method::POST, "subtree?dryRun=true", &file(&["/own/a"], OPEN));
     assert_eq!(preview["acls"]["groups"][0]["paths"], json!(["/own/a"]));
+    let preview = trial.must(ALICE, Method::POST, "subtree?dryRun=true", &file(&["/own/a/b"], OWN));
+    assert_eq!(
+        preview["warnings"],
+        json!(["These missing parents get the ACL of /own: /own/a."])
+    );
 }
 
 #[test]

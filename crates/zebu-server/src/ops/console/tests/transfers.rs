@@ -183,3 +183,24 @@ fn value_is_downloaded_whole_by_those_who_may_read_it() {
     assert_eq!(response.headers[header::CONTENT_DISPOSITION], "attachment");
     assert!(matches!(response.content, Content::Whole(bytes) if bytes == data));
 }
+
+#[test]
+fn missing_parents_of_a_copy_a_move_and_an_upload_take_the_acl_of_the_nearest_ancestor() {
+    let trial = with_subtree();
+    trial.create("/vault&access=own", "");
+    let export = trial.download(ALICE, "/app").1;
+    let acl = |path: &str| trial.read(ALICE, &format!("node?path={path}")).1["acl"].clone();
+    for (route, parent) in [
+        ("copy?path=/app&to=/vault/a/b/app", "/vault/a"),
+        ("subtree?path=/vault/c/b/app", "/vault/c"),
+        ("move?path=/app&to=/vault/d/b/app", "/vault/d"),
+    ] {
+        trial.must(ALICE, Method::POST, route, &export);
+        assert_eq!(
+            [acl(parent), acl(&format!("{parent}/b"))],
+            [acl("/vault"), acl("/vault")],
+            "{route}"
+        );
+    }
+    assert_ne!(acl("/vault"), acl("/"));
+}
