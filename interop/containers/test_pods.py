@@ -23,6 +23,21 @@ def release(request):
     release.remove()
 
 
+def authority(release, folder):
+    """Returns a function that issues a certificate for the pods, and stores it in the secret `issued`."""
+    new = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 "
+    run(*(new + "-subj /CN=ca -keyout ca.key -out ca.crt").split(), cwd=folder)
+
+    def issue(subject, usages="serverAuth,clientAuth"):
+        name = f"*.{NAME}-headless.{release.namespace}.svc.cluster.local"
+        more = f"-addext subjectAltName=DNS:{name} -addext basicConstraints=CA:false -addext extendedKeyUsage={usages}"
+        run(*f"{new} -subj /CN={subject} -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt {more}".split(), cwd=folder)
+        files = {name: (folder / name).read_text() for name in ("tls.key", "tls.crt", "ca.crt")}
+        release.apply("Secret", "issued", type="kubernetes.io/tls", stringData=files)
+
+    return issue
+
+
 def test_upgrades_and_deleted_pods_lose_nothing(release):
     release.upgrade()
     writer, pauses = Writer(release), []
@@ -155,15 +170,7 @@ def test_fixed_list_refuses_a_large_step(release):
 
 
 def test_protected_ensemble_renews_its_certificate_grows_and_is_backed_up(release, tmp_path):
-    new = "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 "
-    run(*(new + "-subj /CN=ca -keyout ca.key -out ca.crt").split(), cwd=tmp_path)
-
-    def issue(subject):
-        names = f"-addext subjectAltName=DNS:*.{NAME}-headless.protected.svc.cluster.local -addext basicConstraints=CA:false"
-        run(*f"{new} -subj /CN={subject} -CA ca.crt -CAkey ca.key -keyout tls.key -out tls.crt {names}".split(), cwd=tmp_path)
-        files = {name: (tmp_path / name).read_text() for name in ("tls.key", "tls.crt", "ca.crt")}
-        release.apply("Secret", "issued", type="kubernetes.io/tls", stringData=files)
-
+    issue = authority(release, tmp_path)
     issue("first")
     release.apply(
         "Secret", "logins", stringData={"server-password": 'first-word,sec"ond-word', "client-password": 'sec"ond-word'}
@@ -201,6 +208,28 @@ def test_protected_ensemble_renews_its_certificate_grows_and_is_backed_up(releas
     secrets = json.loads(release.kubectl("get", "secrets", f"{NAME}-superuser", f"{NAME}-quorum-auth", "-ojson"))["items"]
     generated = [base64.b64decode(value).decode()[-20:] for secret in secrets for value in secret["data"].values()]
     assert not [password for password in ["first-word", "ond-word", *generated] if password in visible]
+
+
+def test_rollout_that_requires_certificates_halts_at_the_first_pod_until_they_fit(release, tmp_path):
+    issue = authority(release, tmp_path)
+    issue("serving", "serverAuth")
+    quorum = {"enabled": True, "existingSecret": "issued"}
+    release.upgrade(tls={"quorum": {**quorum, "auth": "none"}})
+    before = {pod["metadata"]["uid"] for pod in release.pods()}
+
+    def refusals():
+        return [log for log in Path("/var/log/pods").glob("rollout_*/*/*.log") if "serverAuth and clientAuth" in log.read_text()]
+
+    writer = Writer(release)
+    with writer.during("the rollout halts, and goes on with a new certificate"):
+        release.apply_rendered(tls={"quorum": quorum})
+        until("the new pod has refused to start twice", lambda: len(refusals()) > 1)
+        assert len(before & {pod["metadata"]["uid"] for pod in release.pods()}) == 2
+        release.serving(2)
+        issue("both")
+        release.kubectl("delete", "pod", f"{NAME}-2")
+        release.settle(3)
+    assert not before & {pod["metadata"]["uid"] for pod in release.pods()}
 
 
 def test_running_ensemble_requires_a_password_grows_and_is_backed_up(release):

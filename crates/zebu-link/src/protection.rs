@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use zebu_config::Config;
 use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
-use zebu_tls::{Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_tls};
+use zebu_tls::{ClientAuth, Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_tls};
 
 use self::host_names::{Newcomers, own_hosts};
 use crate::authentication::{Authentication, AuthenticationError, Unauthenticated};
@@ -171,6 +171,11 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
     let context = TlsContext::new(tls.settings.clone(), Use::Both)
         .map_err(|error| SetupError::Settings(format!("TLS between servers (sslQuorum): {error}")))?
         .with_own_hosts(own_hosts(config));
+    // In a rolling change to `need`, such a member could still join the others, and the quorum would end with the last restart.
+    let is_asked_for = tls.enabled && tls.settings.client_auth != ClientAuth::None;
+    if is_asked_for && config.ensemble.membership.members.len() > 1 && context.is_only_for_serving() {
+        return Err(SetupError::Settings(ONLY_FOR_SERVING.to_owned()));
+    }
     let names = context.host_names();
     if config.is_distributed() && [names.of_servers, names.of_clients].contains(&Mismatch::Logged) {
         tracing::warn!(
@@ -180,6 +185,10 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
     }
     Ok(Some(context))
 }
+
+const ONLY_FOR_SERVING: &str = "TLS between servers (sslQuorum): the certificate in ssl.quorum.keyStore.location cannot serve as a \
+    client's, so members with these settings would refuse each other. Issue it with the extended key usages serverAuth and clientAuth. \
+    Or let servers join without a certificate: ssl.quorum.clientAuth=none, or tls.quorum.auth=none in the chart";
 
 /// Adds the remedy to an error about a certificate for another name.
 fn with_remedy(error: TlsError) -> TlsError {

@@ -34,7 +34,14 @@ impl Authority {
     /// Issues a new certificate for `name`. Creates a key store containing it, and a trust store containing only this
     /// authority.
     pub fn issue(&self, name: &str) -> Issued {
-        self.issue_numbered(name, None)
+        self.issue_with(name, |_| {})
+    }
+
+    /// Issues a certificate that a client cannot use, as public authorities do.
+    pub fn issue_for_serving(&self, name: &str) -> Issued {
+        self.issue_with(name, |params| {
+            params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]
+        })
     }
 
     /// Issues a certificate and revokes it. Also returns the path of the revocation list.
@@ -55,12 +62,15 @@ impl Authority {
         };
         let path = self.dir.path().join("revoked.pem");
         std::fs::write(&path, list.signed_by(&self.issuer).unwrap().pem().unwrap()).unwrap();
-        (self.issue_numbered(name, Some(number)), path)
+        (
+            self.issue_with(name, |params| params.serial_number = Some(number)),
+            path,
+        )
     }
 
-    fn issue_numbered(&self, name: &str, number: Option<SerialNumber>) -> Issued {
+    fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Issued {
         let mut params = CertificateParams::new([name.to_owned()]).unwrap();
-        params.serial_number = number;
+        change(&mut params);
         params.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();

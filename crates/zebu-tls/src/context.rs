@@ -236,6 +236,20 @@ impl TlsContext {
         }
     }
 
+    /// Returns whether a peer with the same trust store would accept this side as a server, but not as a client.
+    #[must_use]
+    pub fn is_only_for_serving(&self) -> bool {
+        let configs = self.current();
+        let Some((keys, trust)) = configs.keys.as_ref().zip(configs.trust.as_ref()) else {
+            return false;
+        };
+        let serves_as = |role| {
+            let mut chains = keys.chains().filter_map(<[_]>::split_first);
+            chains.any(|(own, issuers)| trust.check(own, issuers, role, UnixTime::now()).is_ok())
+        };
+        serves_as(Role::Server) && !serves_as(Role::Client)
+    }
+
     /// Performs the TLS handshake with a server. `names` lists the server's host names and addresses; if the settings
     /// require it, the certificate must match one of them. The caller must apply a timeout.
     ///

@@ -64,6 +64,11 @@ impl Keys {
         self.in_use(role).all(|key| key.is_for(host))
     }
 
+    /// Returns the chain of each key, with its own certificate first.
+    pub(crate) fn chains(&self) -> impl Iterator<Item = &[CertificateDer<'static>]> {
+        self.keys.iter().map(|key| &key.certified.cert[..])
+    }
+
     /// Returns whether `certificate` belongs to one of these keys.
     pub(crate) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
         self.keys

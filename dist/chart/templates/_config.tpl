@@ -131,7 +131,7 @@ clientPort: {{ $values.containerPorts.client }}
 clientPortAddress: 127.0.0.1
 {{- end }}
 {{- $adminAddress := empty (include "zebu.probesAdminPort" .) | ternary "127.0.0.1" "0.0.0.0" }}
-{{- range $key, $value := dict "admin.serverAddress" $adminAddress "admin.serverPort" $values.containerPorts.adminServer "console.nodes" "local" }}
+{{- range $key, $value := dict "admin.serverAddress" $adminAddress "admin.serverPort" $values.containerPorts.adminServer }}
 {{- if not (contains $key $chosen) }}
 {{ $key }}: {{ $value | default 8080 }}
 {{- end }}
@@ -139,7 +139,9 @@ clientPortAddress: 127.0.0.1
 {{- if not (contains "console.hostNames" $chosen) }}
 console.hostNames: {{ include "zebu.hostNames" . | quote }}
 {{- end }}
-4lw.commands.whitelist: {{ quote $values.fourlwCommandsWhitelist }}
+{{- with $values.fourlwCommandsWhitelist }}
+4lw.commands.whitelist: {{ quote . }}
+{{- end }}
 autopurge.snapRetainCount: {{ $values.autopurge.snapRetainCount }}
 autopurge.purgeInterval: {{ $values.autopurge.purgeInterval }}
 log.level: {{ include "zebu.logLevel" $values.logLevel | quote }}

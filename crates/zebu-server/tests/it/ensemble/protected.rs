@@ -14,7 +14,7 @@ use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ports::free_port;
 use zebu_testkit::socket::connect;
 use zebu_testkit::wait::until;
-use zebu_tls::{HostNames, Mismatch};
+use zebu_tls::{ClientAuth, HostNames, Mismatch};
 
 use super::members::{Configure, Members};
 use super::{code, exists};
@@ -159,6 +159,29 @@ fn ensemble_changes_to_tls_and_back_one_server_at_a_time_under_writes() {
     };
     let steps = [(false, true), (true, true), (true, false), (true, true), (false, true)];
     change_under_writes(steps.map(step).into());
+}
+
+#[test]
+fn change_to_required_certificates_halts_at_the_first_member_if_they_are_only_for_serving() {
+    let authority = Authority::new();
+    let with = |files: Issued, client_auth| {
+        move |config: &mut Config| {
+            encrypt(&files)(config);
+            config.ensemble.tls.settings.client_auth = client_auth;
+        }
+    };
+    let serving = authority.issue_for_serving("127.0.0.1");
+    let mut members = Members::start(3, with(serving.clone(), ClientAuth::None));
+    members.stop(3);
+    members.configure(with(serving, ClientAuth::Need));
+    let refusal = members.try_to_run(3).unwrap_err().to_string();
+    assert!(refusal.contains("serverAuth and clientAuth"), "{refusal}");
+    let leader = members.leader();
+    pass_a_write(&members, leader, 3 - leader, "/halted");
+    members.configure(with(authority.issue("127.0.0.1"), ClientAuth::Need));
+    members.run(3);
+    members.leader();
+    pass_a_write(&members, 3, leader, "/resumed");
 }
 
 #[test]
