@@ -68,3 +68,11 @@ value() {
     printf '%s\n' "$found"
   fi
 }
+
+# Creates the log file $1 for a server with the configuration $2. A file that may get audit lines is closed to other users.
+create_log() (
+  if grep -qs 'audit\.enable' "$2" - <<<"$KAFKA_OPTS $JAVA_OPTS $SERVER_JVMFLAGS $JVMFLAGS"; then
+    umask o=
+  fi
+  true >>"$1"
+)

@@ -64,7 +64,7 @@ fi
 # The directories themselves may be mount points, so only their contents are removed.
 for folder in "$data" ${log:+"$log"}; do
   rm -rf "${folder:?}/myid" "${folder:?}/version-2" "${folder:?}/initialize"
-  mkdir -p "$folder/version-2" || exit 1
+  (umask o= && mkdir -p "$folder/version-2") || exit 1
 done
 
 if [ -n "$myid" ]; then

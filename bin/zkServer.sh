@@ -82,7 +82,7 @@ start() {
     exit 1
   fi
   # Like Java's script, begin with an empty file, unless it contains an audit trail: without auditlog.file, there is no other copy.
-  if ! true >>"$ZOO_DAEMON_OUT" || ! { has_audit_trail || true >"$ZOO_DAEMON_OUT"; }; then
+  if ! create_log "$ZOO_DAEMON_OUT" "$ZOOCFG" || ! { has_audit_trail || true >"$ZOO_DAEMON_OUT"; }; then
     echo FAILED TO START
     exit 1
   fi
@@ -239,7 +239,8 @@ case "$1" in
   start | start-foreground | restart)
     # Print no errors: if a directory is needed and missing, a later step reports it. In a container, the directory for the log
     # often cannot be created, and start-foreground does not need it.
-    for folder in "$ZOO_DATADIR" "$(dirname "$ZOOPIDFILE")" "$ZOO_LOG_DIR"; do
+    [ -z "$ZOO_DATADIR" ] || (umask o= && mkdir -p "$ZOO_DATADIR") 2>/dev/null
+    for folder in "$(dirname "$ZOOPIDFILE")" "$ZOO_LOG_DIR"; do
       [ -z "$folder" ] || mkdir -p "$folder" 2>/dev/null
     done
     ;;

@@ -31,5 +31,5 @@ server=("$ZEBU" serve -D org.apache.zookeeper.server.quorum.QuorumPeerMain -- "$
 [ -n "$daemon" ] || exec "${server[@]}"
 
 LOG_DIR="${LOG_DIR:-$ZEBUBINDIR/../logs}"
-mkdir -p "$LOG_DIR" && true >>"$LOG_DIR/zookeeper.out" || exit 1
+mkdir -p "$LOG_DIR" && create_log "$LOG_DIR/zookeeper.out" "$1" || exit 1
 nohup "${server[@]}" >>"$LOG_DIR/zookeeper.out" 2>&1 </dev/null &

@@ -36,7 +36,6 @@ prints() { [[ "$("${@:2}")" == *"$1"* ]]; }
 
 # Writes zoo.cfg: the shipped file $1, moved to this directory and to a port that the server chooses.
 configure() {
-  grep -x console.nodes=local "$1"
   grep -x autopurge.purgeInterval=1 "$1"
   grep -v '^dataDir\|^clientPort' "$1" >zoo.cfg
   printf '%s\n' "dataDir=$PWD/data" clientPort=0 clientPortAddress=127.0.0.1 admin.enableServer=false >>zoo.cfg

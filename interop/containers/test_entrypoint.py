@@ -28,7 +28,7 @@ def enter(tmp_path):
 
 
 def test_defaults_purge_and_keep_the_console_local(enter):
-    expected = {"myid": "1", "server.1": "localhost:2888:3888;2181", "autopurge.purgeInterval": "1", "console.nodes": "local"}
+    expected = {"myid": "1", "server.1": "localhost:2888:3888;2181", "autopurge.purgeInterval": "1"}
     assert enter().items() >= expected.items()
 
 

@@ -232,9 +232,6 @@ impl Server {
         }
         if let Some(port) = admin {
             port.serve(&server.shared, &server.console);
-            if let Some(notice) = server.shared.config.console_notice() {
-                tracing::warn!(target: LOG_TARGET, "{}", notice.kind);
-            }
         }
         if let Some(thread) = server.http.get_mut() {
             late.open_later(&server.shared, &server.console, thread)?;

@@ -32,7 +32,6 @@ _DEFAULTS = {
     "admin.enableServer": False,
     "admin.serverAddress": _HOST,
     "autopurge.purgeInterval": 1,
-    "console.nodes": "local",
 }
 # Endings of the variables from which a server takes settings. They are meant for other servers.
 _FOREIGN = ("JVMFLAGS", "_OPTS", "_OPTIONS", "EXTRA_ARGS", "NOTIFY_SOCKET", "ALLOW_ANONYMOUS_LOGIN")

@@ -257,7 +257,7 @@ pub(super) fn parent(version_dir: &Path) -> &Path {
 fn create_for_owner(dir: &Path) -> io::Result<()> {
     let dir = std::path::absolute(dir)?;
     let missing = Vec::from_iter(dir.ancestors().take_while(|path| !path.exists()));
-    fs::create_dir_all(&dir)?;
+    RealDisk.create_dir_to_give(&dir)?;
     missing
         .iter()
         .rev()

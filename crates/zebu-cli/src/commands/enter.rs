@@ -311,7 +311,7 @@ fn leave_root(plan: &Plan, variables: &BTreeMap<String, String>, has_other_data:
                 return Ok(());
             };
             for folder in named.into_iter().flatten() {
-                let _ = fs::create_dir_all(folder);
+                let _ = zebu_store::RealDisk.create_dir_to_give(folder.as_ref());
                 let _ = chown(folder, Some(account.user), None);
                 let below = if has_other_data { zebu_store::VERSION_DIR } else { "" };
                 give_tree(&Path::new(folder).join(below), account.user);
@@ -324,7 +324,7 @@ fn leave_root(plan: &Plan, variables: &BTreeMap<String, String>, has_other_data:
         (Dialect::Confluent | Dialect::Wurstmeister(_), Err(_)) => account(1000, 1000),
     };
     for folder in folders {
-        let _ = fs::create_dir_all(folder);
+        let _ = zebu_store::RealDisk.create_dir_to_give(folder.as_ref());
         let is_open = fs::metadata(folder).is_ok_and(|it| it.mode() & 0o002 != 0);
         if plan.open_folders.contains(folder) || !is_open && !folder.join("version-2").exists() {
             let _ = chown(folder, Some(account.user), None);

@@ -10,7 +10,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zebu_store::{
-    EpochFile, RealDisk, RepairRequest, VERSION_DIR, list_logs, list_snapshots, noted_damage, request_set_aside,
+    Disk as _, EpochFile, RealDisk, RepairRequest, VERSION_DIR, list_logs, list_snapshots, noted_damage,
+    request_set_aside,
 };
 
 use crate::common::exit_codes;
@@ -162,7 +163,7 @@ fn create(request: RepairRequest, dir: &Path) -> io::Result<()> {
     // Only root can give files away, and only root's would be in the server's way.
     let hand_over = |path: &Path| chown(path, Some(owner.uid()), Some(owner.gid())).unwrap_or(());
     if !inner.exists() {
-        fs::create_dir(&inner)?;
+        RealDisk.create_dir_all(&inner)?;
         hand_over(&inner);
     }
     match File::create_new(path) {

@@ -14,8 +14,6 @@ use zebu_server::config::image::{self, Company, IGNORE, Plan, Server, Start, Vol
 use zebu_server::config::{Config, LogFormat};
 use zebu_store::VERSION_DIR;
 
-/// Both images set this variable.
-const CONTAINER: &str = "ZEBU_IN_IMAGE";
 /// What the entry point has found as root, in folders that the server's user may be unable to read.
 const FOUND: &str = "ZEBU_FOUND_DATA";
 /// A member that is restored alone gets a higher epoch than the others, and could erase their newer writes.
@@ -29,7 +27,7 @@ fn is_on(variable: &str) -> bool {
 
 /// Returns whether this process runs in one of zebu's images.
 pub(crate) fn is_image() -> bool {
-    is_on(CONTAINER)
+    is_on(image::IN_IMAGE)
 }
 
 /// Adds the server's user to an error about permissions. Unlike some other images, zebu's leave root before the start.

@@ -6,7 +6,7 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
-use zebu_store::RepairRequest;
+use zebu_store::{Disk as _, RealDisk, RepairRequest};
 
 use super::survey::LOG_MARK;
 use super::unread::SCRIPTS;
@@ -125,7 +125,7 @@ impl Plan {
         for (name, text) in id.into_iter().chain(mark) {
             let path = self.data_dir.join(name);
             if !path.exists() && is_writable(&self.data_dir) {
-                at(&self.data_dir, |it| fs::create_dir_all(it))?;
+                at(&self.data_dir, |it| RealDisk.create_dir_all(it))?;
                 at(&path, |it| replace(it, text.as_bytes(), None))?;
             }
         }

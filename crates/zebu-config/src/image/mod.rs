@@ -35,6 +35,8 @@ use crate::model::one_line::OneLine;
 use crate::sources::system::SystemProperties;
 use crate::sources::text::TextFile;
 
+/// Both images set this variable.
+pub const IN_IMAGE: &str = "ZEBU_IN_IMAGE";
 /// With `yes`, the user accepts that data in other folders is not used.
 pub const IGNORE: &str = "ZEBU_IGNORE_OTHER_DATA";
 const JAAS_KEY: &str = "java.security.auth.login.config";

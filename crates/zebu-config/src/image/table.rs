@@ -310,5 +310,4 @@ pub(super) const DEFAULTS: &[(&str, &str)] = &[
     ("maxClientCnxns", "60"),
     ("standaloneEnabled", "true"),
     ("admin.enableServer", "true"),
-    ("console.nodes", "local"),
 ];

@@ -7,10 +7,12 @@ use std::path::Path;
 
 use zebu_proto::Sid;
 
+use zebu_proto::without_password;
+
 use crate::load::reading::Reading;
 use crate::model::error::ConfigError;
 use crate::model::notice::{Level, Notice, NoticeKind, Place};
-use crate::model::one_line::{OneLine, without_password};
+use crate::model::one_line::OneLine;
 use crate::model::server::Config;
 use crate::sources::settings::{Settings, Written};
 use crate::sources::system::SystemProperties;
@@ -115,12 +117,9 @@ pub fn explain(path: Option<&Path>, properties: &SystemProperties) -> Explanatio
     settings.extend(own_number(&reading.draft));
     settings.extend(separate_list(&reading.draft));
     settings.sort_by_key(|setting| rank(&setting.place, path));
-    let mut notices = attach(&mut settings, std::mem::take(&mut reading.draft.notices));
+    let notices = attach(&mut settings, std::mem::take(&mut reading.draft.notices));
     refuse(&mut settings, &errors);
     let is_valid = errors.is_empty();
-    if is_valid {
-        notices.extend(reading.draft.config.console_notice());
-    }
     Explanation {
         settings,
         notices,

@@ -88,6 +88,8 @@ impl Reading {
     /// Reads the configuration file and the system properties, and determines the effective value of each key.
     pub(crate) fn begin(path: Option<&Path>, properties: &SystemProperties) -> Result<Self, ConfigError> {
         let folder = path.map(|path| path.parent().filter(|folder| !folder.as_os_str().is_empty()));
+        // Nothing outside of a container reaches its loopback address, not even through a published port.
+        let keeps_to_loopback = path.is_none() && !properties.is_of_image();
         let properties = properties.collect(folder.map(|folder| folder.unwrap_or(Path::new("."))));
         let mut notices = properties.notices;
         let file = path.map(|path| TextFile::read(path, &mut notices)).transpose()?;
@@ -101,6 +103,7 @@ impl Reading {
             Config::default()
         };
         let mut draft = Draft::new(base, notices);
+        draft.keeps_to_loopback = keeps_to_loopback;
         draft.config.admin.enabled = true;
         draft.config.spans = properties.spans;
         draft.config.file = path.map(Path::to_owned);
@@ -198,8 +201,30 @@ impl Draft {
         self.finish_server_id(settings)?;
         self.finish_role(settings);
         self.finish_protection(settings)?;
+        if self.keeps_to_loopback {
+            self.keep_to_loopback(settings);
+        }
         self.finish_wildcards();
         self.check_ensemble(settings)
+    }
+
+    /// Without a configuration file, a port is open to other machines only if a setting names its address.
+    fn keep_to_loopback(&mut self, settings: &Settings) {
+        let config = &mut self.config;
+        let own = config
+            .server_id
+            .and_then(|sid| config.ensemble.membership.members.get(&sid));
+        let is_listed = own.is_some_and(|own| own.client.is_some());
+        for (listen, key) in [
+            (config.client.as_mut().filter(|_| !is_listed), "clientPortAddress"),
+            (config.secure_client.as_mut(), "secureClientPortAddress"),
+            (config.metrics.http.as_mut(), "metricsProvider.httpHost"),
+            (config.metrics.https.as_mut(), "metricsProvider.httpHost"),
+        ] {
+            if let Some(listen) = listen.filter(|_| settings.get(key).is_none()) {
+                listen.host.get_or_insert(Ipv4Addr::LOCALHOST.into());
+            }
+        }
     }
 
     /// Makes `0.0.0.0` mean all IPv4 and IPv6 addresses, as in a JVM without `java.net.preferIPv4Stack`.

@@ -73,8 +73,11 @@ impl Admin {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ConsoleNodes {
     /// Visitors from any machine.
-    #[default]
     All,
+    /// Local visitors, and those who have proved who they are: a known user, the superuser, or the holder of a
+    /// certificate that the client ports accept.
+    #[default]
+    Known,
     /// Visitors who connect from a loopback address, and not through a proxy.
     Local,
     /// Nobody.
@@ -85,6 +88,7 @@ impl ConsoleNodes {
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match text.to_ascii_lowercase().as_str() {
             "all" => Some(Self::All),
+            "known" => Some(Self::Known),
             "local" => Some(Self::Local),
             "off" => Some(Self::Off),
             _ => None,

@@ -3,7 +3,6 @@
 pub mod account;
 pub(crate) mod address;
 pub(crate) mod admin;
-mod console;
 pub(crate) mod error;
 pub mod jaas;
 pub(crate) mod metrics;

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::model::one_line::{OneLine, without_password};
+use zebu_proto::without_password;
+
+use crate::model::one_line::OneLine;
 
 /// Where a setting comes from.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -229,11 +231,6 @@ pub enum NoticeKind {
         /// The address that the server uses.
         used: String,
     },
-    /// Other machines can read nodes in the console, and `console.nodes` is not set.
-    OpenConsole {
-        /// The admin port.
-        port: u16,
-    },
     /// An ensemble member has no client port.
     NoClientPort,
     /// The ensemble has fewer than three voting servers, or an even number of them.
@@ -295,7 +292,6 @@ impl Notice {
             | NoticeKind::ClientPortMoved { .. }
             | NoticeKind::NoClientPort
             | NoticeKind::SharedWildcard
-            | NoticeKind::OpenConsole { .. }
             | NoticeKind::Latin1 => Level::Info,
             NoticeKind::Unknown { .. }
             | NoticeKind::NotSupported { .. }
@@ -468,11 +464,6 @@ impl fmt::Display for NoticeKind {
             ),
             Self::NoClientPort => f.write_str(
                 "\"clientPort\" is not set; clients can connect only from this machine, to a free port that the log names",
-            ),
-            Self::OpenConsole { port } => write!(
-                f,
-                "other machines can read znodes in the console on the admin port {port}, as far as ACLs permit, unlike with Java ZooKeeper; \
-                 set console.nodes=local or off, or console.nodes=all if this is intended"
             ),
             Self::Misplaced { key, working } => write!(
                 f,

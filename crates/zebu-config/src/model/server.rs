@@ -109,14 +109,24 @@ impl Default for Config {
     ///
     /// It differs from [`Config::java_defaults`] as follows:
     ///
-    /// - The client port is 2181, on all interfaces.
+    /// - The client port is 2181. It listens on the loopback address, and so does the port for metrics.
     /// - Data is stored in `./zebu-data`.
     /// - A tick is 2000 ms, as in ZooKeeper's sample configuration.
     /// - An hourly purge keeps only three snapshots, so that the disk does not fill up. Java never purges by default.
     /// - The admin server, which [`Config::load`] enables, accepts only local connections.
     fn default() -> Self {
+        let on_loopback = |port| {
+            Some(Listen {
+                host: Some(std::net::Ipv4Addr::LOCALHOST.into()),
+                port,
+            })
+        };
         Self {
-            client: Some(Listen { host: None, port: 2181 }),
+            client: on_loopback(2181),
+            metrics: Metrics {
+                http: on_loopback(Metrics::HTTP_PORT),
+                ..Self::java_defaults().metrics
+            },
             data_dir: PathBuf::from("./zebu-data"),
             data_log_dir: PathBuf::from("./zebu-data"),
             purge: Purge {

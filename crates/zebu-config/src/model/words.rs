@@ -30,31 +30,52 @@ const KEEPER_WORDS: [&str; 3] = ["apiv", "ftfl", "lgif"];
 /// zebu's default is [`FourLetterWords::harmless`], because most monitoring tools do not work with Java's default of
 /// only `srvr`. As in Java, a configured list replaces the default.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FourLetterWords(BTreeSet<&'static str>);
+pub struct FourLetterWords {
+    words: BTreeSet<&'static str>,
+    is_default: bool,
+}
 
 impl FourLetterWords {
     /// Allows all words (`*`).
     #[must_use]
     pub fn all() -> Self {
-        Self(WORDS.into_iter().chain(KEEPER_WORDS).collect())
+        Self::chosen(WORDS.into_iter().chain(KEEPER_WORDS).collect())
     }
 
     /// Allows these four-letter commands: `ruok`, `srvr`, `stat`, `mntr`, `conf`, `isro`, `envi`, `dirs`, `hash` and
     /// `wchs`, and those that `keeper.enable` adds.
     #[must_use]
     pub fn harmless() -> Self {
-        Self(HARMLESS.into_iter().chain(KEEPER_WORDS).collect())
+        let words = HARMLESS.into_iter().chain(KEEPER_WORDS).collect();
+        Self {
+            words,
+            is_default: true,
+        }
+    }
+
+    const fn chosen(words: BTreeSet<&'static str>) -> Self {
+        Self {
+            words,
+            is_default: false,
+        }
+    }
+
+    /// Returns whether the operator has left the list unset. Java answers only `srvr` then, so the other words must
+    /// not show clients or the names of znodes to a stranger.
+    #[must_use]
+    pub const fn is_default(&self) -> bool {
+        self.is_default
     }
 
     /// Returns whether the server answers the command `word`. Returns `false` if there is no such command.
     #[must_use]
     pub fn allows(&self, word: &str) -> bool {
-        self.0.contains(word)
+        self.words.contains(word)
     }
 
     /// Returns the allowed commands of ZooKeeper in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.0.iter().copied().filter(|word| !KEEPER_WORDS.contains(word))
+        self.words.iter().copied().filter(|word| !KEEPER_WORDS.contains(word))
     }
 
     /// Parses a list from `zoo.cfg`: comma-separated four-letter commands, or `*` for all commands. `srvr` is always
@@ -74,12 +95,12 @@ impl FourLetterWords {
                 None => strangers.push(item.to_owned()),
             }
         }
-        (Self(words), strangers)
+        (Self::chosen(words), strangers)
     }
 
     /// Allows the `isro` command, which clients use to check whether a server is read-only.
     pub(crate) fn allow_isro(&mut self) {
-        self.0.insert("isro");
+        self.words.insert("isro");
     }
 }
 

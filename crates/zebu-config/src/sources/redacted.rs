@@ -6,7 +6,8 @@ use std::path::Path;
 
 use zebu_proto::properties;
 
-use crate::model::one_line::without_password;
+use zebu_proto::without_password;
+
 use crate::sources::text::{Text, read_bytes};
 use crate::table::nearest::nearest;
 use crate::table::{by_key, is_secret};

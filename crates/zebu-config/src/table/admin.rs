@@ -113,13 +113,14 @@ pub(super) static KEYS: &[Key] = &[
         d.config.admin.restore_enabled = on;
     })
     .about("true: the admin port offers the command `restore`, which replaces all data with an uploaded snapshot"),
-    text("console.nodes", Prefixed, "all, local or off", |d, text| {
+    text("console.nodes", Prefixed, "known, all, local or off", |d, text| {
         d.config.admin.console_nodes = Some(ConsoleNodes::parse(text)?);
         Some(())
     })
     .about(
-        "who can read and change znodes in the web console: every visitor (`all`), only visitors on the server's \
-         machine (`local`), or nobody (`off`); in every case, a visitor can do only what the znode's ACL allows",
+        "who can read and change znodes in the web console: visitors on the server's machine and those with a known \
+         password or certificate (`known`), every visitor (`all`), only visitors on the server's machine (`local`), or \
+         nobody (`off`); in every case, a visitor can do only what the znode's ACL allows",
     ),
     text(
         "console.hostNames",

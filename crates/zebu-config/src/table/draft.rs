@@ -19,6 +19,8 @@ pub(crate) struct Draft {
     pub(crate) client_host: Option<String>,
     pub(crate) secure_port: Option<u16>,
     pub(crate) secure_host: Option<String>,
+    /// Whether a port without an address listens on loopback, and not on all addresses.
+    pub(crate) keeps_to_loopback: bool,
     pub(crate) min_session_timeout_ms: Option<u32>,
     pub(crate) max_session_timeout_ms: Option<u32>,
     pub(crate) jute_extra_bytes: Option<u32>,
@@ -56,6 +58,7 @@ impl Draft {
             client_host: None,
             secure_port: None,
             secure_host: None,
+            keeps_to_loopback: false,
             min_session_timeout_ms: None,
             max_session_timeout_ms: None,
             jute_extra_bytes: None,

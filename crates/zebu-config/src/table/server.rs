@@ -33,7 +33,7 @@ pub(super) static KEYS: &[Key] = &[
             },
         },
     )
-    .about("address on which clientPort listens; all addresses if it is not set"),
+    .about("address on which clientPort listens; if it is not set, all addresses, or loopback without a zoo.cfg"),
     used(
         "secureClientPort",
         FileOnly,

@@ -474,7 +474,7 @@ fn configuration_without_a_file_has_port_directory_and_purge() {
     expected.admin.enabled = true;
     assert_eq!(config, expected);
     assert_eq!(notices, []);
-    assert_eq!(config.client, Some(Listen { host: None, port: 2181 }));
+    assert_eq!(config.client.unwrap().to_string(), "127.0.0.1:2181");
     assert_eq!(config.data_dir, Path::new("./zebu-data"));
     assert_eq!(config.data_log_dir, Path::new("./zebu-data"));
     assert_eq!(config.tick_time_ms, 2000);

@@ -150,3 +150,28 @@ fn ports_for_clients_must_differ() {
     let addresses = "secureClientPortAddress=127.0.0.2\nclientPortAddress=127.0.0.1";
     assert_eq!(member(&format!("secureClientPort=1\n{key}\n{addresses}")), Ok(vec![]));
 }
+
+#[test]
+fn server_without_a_file_listens_on_loopback_unless_it_is_asked_or_in_an_image() {
+    let hosts = |in_image: bool, more: &[&str]| {
+        let is_set = |name: &str| in_image && name == image::IN_IMAGE;
+        let mut properties = SystemProperties::from_environment(|name| is_set(name).then(|| "1".to_owned()));
+        for argument in [
+            "secureClientPort=2281",
+            "ssl.keyStore.location=/k",
+            "ssl.clientAuth=none",
+        ]
+        .iter()
+        .chain(more)
+        {
+            properties.add_argument(argument);
+        }
+        let (config, _) = Config::load(None, &properties).unwrap();
+        [config.client, config.secure_client, config.metrics.http].map(|listen| listen.unwrap().host)
+    };
+    let loopback = Some(std::net::Ipv4Addr::LOCALHOST.into());
+    assert_eq!(hosts(false, &[]), [loopback; 3]);
+    assert_eq!(hosts(false, &["clientPortAddress=0.0.0.0"]), [None, loopback, loopback]);
+    assert_eq!(hosts(true, &[]), [None; 3]);
+    assert_eq!(super::load_lines("").config.client.unwrap().host, None);
+}

@@ -71,9 +71,6 @@ impl LatePorts {
             };
             if has_admin && let Some(port) = AdminPort::open(config, &http) {
                 port.serve(&shared, &console);
-                if let Some(notice) = config.console_notice() {
-                    tracing::warn!(target: LOG_TARGET, "{}", notice.kind);
-                }
             }
             if has_metrics && let Err(error) = open_metrics(&shared, &http) {
                 tracing::error!(target: LOG_TARGET, %error, "cannot open the Prometheus metrics port");

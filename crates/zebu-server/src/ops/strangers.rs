@@ -11,6 +11,7 @@ use zebu_tree::access;
 
 use crate::connection::conn::ConnHandle;
 use crate::ops::console::traffic;
+use crate::state::gate::Origin;
 use crate::state::logins;
 use crate::state::shared::Shared;
 
@@ -27,7 +28,7 @@ pub(crate) fn report(shared: &Shared, ids: &[Id], is_local: bool) -> Logins {
     let mut strangers = Vec::from_iter(shared.clients.conns.lock().values().cloned().map(ConnHandle));
     strangers
         .retain(|conn| conn.session_handle().is_some() && conn.closing().is_none() && !is_user(shared, &conn.ids()));
-    let shows_clients = is_user(shared, ids) || traffic::shows_clients(shared, is_local);
+    let shows_clients = is_user(shared, ids) || traffic::shows_clients(shared, Origin::of(is_local), ids);
     let shown = strangers.iter().filter(|_| shows_clients).take(STRANGERS_MAX);
     Logins {
         checks_passwords: config.auth.checks_passwords,

@@ -28,6 +28,22 @@ pub(crate) struct Visitor<'a> {
     pub(crate) ids: Vec<Id>,
 }
 
+/// Where a request for more than a session can read comes from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// This machine, and not through a proxy.
+    Here,
+    /// The console of another member, which decides what its visitor sees of the answer.
+    Member,
+    Elsewhere,
+}
+
+impl Origin {
+    pub(crate) const fn of(is_here: bool) -> Self {
+        if is_here { Self::Here } else { Self::Elsewhere }
+    }
+}
+
 /// Why a visitor gets no nodes. The console shows the text.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Closed {
@@ -35,6 +51,13 @@ pub(crate) enum Closed {
     Off,
     #[error("The console shows znodes only on the server's own machine (console.nodes=local).")]
     NotLocal,
+    #[error(
+        "Visitors from other machines see znodes only after they have proved who they are (console.nodes=known). Log in as a \
+         known user (digest.checkPasswords) or as the superuser, or use a client certificate. Or open the console as localhost \
+         on the server's machine, for example through ssh -L. The published port of a container counts as another machine. \
+         To show znodes to everybody who reaches this port, set console.nodes=all, or ZOO_CFG_console_nodes=all for a container."
+    )]
+    NotProved,
     #[error("Znodes are shown only over HTTPS, to visitors with a certificate (admin.needClientAuth).")]
     NoCertificate,
     #[error("This server accepts clients only from its own machine, and shows znodes only there.")]
@@ -115,6 +138,29 @@ pub(crate) fn is_kept_out(shared: &Shared, ids: &[Id]) -> bool {
         && lacks_required_id(shared, ids)
 }
 
+/// Returns whether the admin port lists clients, sessions and watches only after a login. A server that takes an address
+/// for a login admits everybody.
+pub(crate) fn guards_lists(config: &Config) -> bool {
+    let schemes = config.auth.enforced_schemes.as_ref();
+    keeps_strangers_out(config) || schemes.is_some_and(|schemes| !schemes.iter().any(|scheme| scheme == access::IP))
+}
+
+/// Returns whether [`guards_lists`] applies to a caller with these identities.
+pub(crate) fn hides_lists(shared: &Shared, ids: &[Id]) -> bool {
+    guards_lists(&shared.config) && !ids.iter().any(|id| id.scheme == access::SUPER) && lacks_required_id(shared, ids)
+}
+
+/// Returns whether the server has verified one of the identities. Anybody can invent a `digest` login.
+pub(crate) fn is_proved(shared: &Shared, ids: &[Id]) -> bool {
+    let is_verified = |id: &Id| [access::SUPER, access::X509, access::SASL].contains(&id.scheme.as_str());
+    ids.iter().any(|id| is_verified(id) || logins::is_known(shared, id))
+}
+
+/// Returns whether a caller of the client port is neither on a server's machine nor known.
+pub(crate) fn is_stranger(shared: &Shared, origin: Origin, ids: &[Id]) -> bool {
+    origin == Origin::Elsewhere && !is_proved(shared, ids)
+}
+
 /// Returns the error for a client that lacks the required login.
 ///
 /// Java ZooKeeper always answers `SessionClosedRequireSaslAuth`. That would mislead a user who only needs a password, and the Go
@@ -153,7 +199,8 @@ pub(crate) fn precedes_root_acl(shared: &Shared, ids: &[Id]) -> bool {
 /// they would have there.
 pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> Result<Vec<Id>, Closed> {
     let config = &shared.config;
-    check_console_nodes(config, visitor.is_here)?;
+    let origin = Origin::of(visitor.is_here);
+    check_place(config, origin)?;
     // The admin port itself asks only its TLS clients for a certificate, and may accept plain text too.
     if config.admin.need_client_auth && visitor.certificate.is_none() {
         return Err(Closed::NoCertificate);
@@ -162,7 +209,7 @@ pub(crate) async fn admit_visitor(shared: &Shared, mut visitor: Visitor<'_>) -> 
     visitor.ids.extend(proved);
     match lacks_required_id(shared, &visitor.ids) || precedes_root_acl(shared, &visitor.ids) {
         true => Err(closed_without_login(config)),
-        false => Ok(visitor.ids),
+        false => check_proof(shared, origin, &visitor.ids).map(|()| visitor.ids),
     }
 }
 
@@ -201,11 +248,11 @@ pub(crate) fn changes_without_login(config: &Config, is_here: bool) -> bool {
 
 /// Admits somebody who has passed a client port to the statistics by path. They show more than a session can read, the
 /// paths that others use, so `console.nodes` applies as well.
-pub(crate) fn admit_to_statistics(shared: &Shared, is_here: bool, ids: &[Id]) -> Result<(), Closed> {
-    check_console_nodes(&shared.config, is_here)?;
+pub(crate) fn admit_to_statistics(shared: &Shared, origin: Origin, ids: &[Id]) -> Result<(), Closed> {
+    check_place(&shared.config, origin)?;
     match lacks_required_id(shared, ids) {
         true => Err(closed_without_login(&shared.config)),
-        false => Ok(()),
+        false => check_proof(shared, origin, ids),
     }
 }
 
@@ -234,11 +281,20 @@ pub(crate) fn is_forwarded(headers: &HeaderMap) -> bool {
     fields.iter().any(|field| headers.contains_key(*field))
 }
 
-fn check_console_nodes(config: &Config, is_here: bool) -> Result<(), Closed> {
+/// Applies the values of `console.nodes` under which no login helps.
+fn check_place(config: &Config, origin: Origin) -> Result<(), Closed> {
     match config.admin.console_nodes.unwrap_or_default() {
         ConsoleNodes::Off => Err(Closed::Off),
-        ConsoleNodes::Local if !is_here => Err(Closed::NotLocal),
-        ConsoleNodes::Local | ConsoleNodes::All => Ok(()),
+        ConsoleNodes::Local if origin != Origin::Here => Err(Closed::NotLocal),
+        ConsoleNodes::Local | ConsoleNodes::Known | ConsoleNodes::All => Ok(()),
+    }
+}
+
+/// Applies `console.nodes=known`.
+fn check_proof(shared: &Shared, origin: Origin, ids: &[Id]) -> Result<(), Closed> {
+    match shared.config.admin.console_nodes.unwrap_or_default() {
+        ConsoleNodes::Known if is_stranger(shared, origin, ids) => Err(Closed::NotProved),
+        _ => Ok(()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! State shared by all threads of a server.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::ops::{DerefMut, Range};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU8, AtomicU64, Ordering};
@@ -381,6 +381,24 @@ impl Shared {
             let found = self.ensemble.names.found(std::slice::from_ref(place)).into_iter();
             found.flat_map(|(_, found)| found).flatten().map(|at| at.ip()).collect()
         })
+    }
+
+    /// Returns whether this is a known address of another member. It does not block.
+    pub(crate) fn is_other_member(&self, address: IpAddr) -> bool {
+        let list = self.ensemble.membership.read().config.clone();
+        let others = list
+            .members
+            .iter()
+            .filter(|(sid, _)| Some(**sid) != self.config.server_id);
+        let places = Vec::from_iter(others.flat_map(|(_, member)| member.addresses.iter().map(|at| at.election())));
+        let mut found = self
+            .ensemble
+            .names
+            .found(&places)
+            .into_iter()
+            .flat_map(|(_, found)| found)
+            .flatten();
+        found.any(|at| at.ip().to_canonical() == address.to_canonical())
     }
 
     /// Returns whether new sessions are local to this server.

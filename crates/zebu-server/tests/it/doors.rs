@@ -40,12 +40,12 @@ const TABLE: &[Row] = &[
     Row("TLS only, `ssl.clientAuth=want`", |c| tls_only(c, ClientAuth::Want), ["T C", "T C R A", "C", "D K C", "all", "T C"]),
     Row("TLS only, `ssl.clientAuth=need`", |c| tls_only(c, ClientAuth::Need), ["C", "–", "C", "D K C", "all", "C"]),
     Row("the same, `ssl.clientHostnameVerification`, wrong address", with_names, ["–", "–", "–", "D K", "all", "–"]),
-    Row("both ports, `digest` enforced", |c| enforce(c, "digest"), ["D K", "D K", "–", "D K C", "all", "all"]),
+    Row("both ports, `digest` enforced", |c| enforce(c, "digest"), ["D K", "D K", "–", "D K C", "D K", "all"]),
     Row("both ports, passwords checked", |c| c.auth.checks_passwords = true, ["all", "all", "C R A", "D K C", "all", "all"]),
     Row("the same, `digest` and `sasl` enforced", known_users, ["K S", "K", "–", "K", "K", "all"]),
-    Row("both ports, `sasl` enforced", |c| enforce(c, "sasl"), ["S", "–", "–", "D K C", "all", "all"]),
-    Row("both ports, `x509` enforced", |c| enforce(c, "x509"), ["C", "–", "C", "D K C", "all", "all"]),
-    Row("`client.portUnification`, `x509` enforced", unified, ["C", "–", "C", "D K C", "all", "all"]),
+    Row("both ports, `sasl` enforced", |c| enforce(c, "sasl"), ["S", "–", "–", "D K C", "–", "all"]),
+    Row("both ports, `x509` enforced", |c| enforce(c, "x509"), ["C", "–", "C", "D K C", "–", "all"]),
+    Row("`client.portUnification`, `x509` enforced", unified, ["C", "–", "C", "D K C", "–", "all"]),
     Row("both ports, `console.nodes=off`", |c| c.admin.console_nodes = Some(ConsoleNodes::Off), ["all", "–", "–", "D K C", "all", "all"]),
 ];
 

@@ -59,7 +59,8 @@ pub trait Disk: Debug + Send + Sync {
         None
     }
 
-    /// Creates a directory and its missing parents. Does nothing if the directory exists.
+    /// Creates a directory and its missing parents, without any permission for other users. Does nothing if the directory
+    /// exists.
     ///
     /// # Errors
     /// Any error from the operating system.

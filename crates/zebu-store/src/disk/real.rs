@@ -2,7 +2,7 @@
 
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 
 use rustix::fs::SeekFrom;
@@ -13,6 +13,18 @@ use super::{DirEntry, Disk, DiskFile, DiskLock};
 /// This machine's file systems.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct RealDisk;
+
+impl RealDisk {
+    /// Creates a directory for data that another user is going to own. Only the directory itself is closed to others,
+    /// so that its owner can pass through the parents.
+    ///
+    /// # Errors
+    /// Any error from the operating system.
+    pub fn create_dir_to_give(self, dir: &Path) -> io::Result<()> {
+        dir.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        self.create_dir_all(dir)
+    }
+}
 
 #[derive(Debug)]
 struct RealFile(File);
@@ -120,7 +132,8 @@ impl Disk for RealDisk {
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
-        std::fs::create_dir_all(dir)
+        // The files hold every znode, whatever its ACL. The umask decides about the group, which a sidecar may need.
+        std::fs::DirBuilder::new().recursive(true).mode(0o770).create(dir)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {

@@ -17,6 +17,7 @@ use zebu_client::ensemble::{Ask, CallError, in_parallel};
 use zebu_client::{Connector, Server};
 use zebu_proto::quorum::{Member, QuorumConfig};
 use zebu_proto::{Sid, properties};
+use zebu_store::{Disk as _, RealDisk};
 
 use super::files::at;
 use super::release::{Ids, Notes, Release, committed_list, ids_of, lines, listed};
@@ -367,7 +368,7 @@ fn parse_kept(text: &str) -> Result<Kept> {
 
 /// Notes the list before the older ones go, so that no crash leaves a volume that seems to come from another chart.
 fn replace_stored(data: &Path, list: &QuorumConfig, is_founded: bool) -> io::Result<()> {
-    fs::create_dir_all(data)?;
+    RealDisk.create_dir_all(data)?;
     let temporary = data.join(format!("{ENTERED}.tmp"));
     let mut file = File::create(&temporary)?;
     if is_founded {

@@ -17,6 +17,7 @@ use zebu_client::words::{self, Mode};
 use zebu_client::{Protection, Server};
 use zebu_proto::quorum::QuorumConfig;
 use zebu_server::config::{Config, Level};
+use zebu_store::{Disk as _, RealDisk};
 
 use crate::common::exit_codes::Failure;
 use crate::common::options::Defines;
@@ -312,7 +313,7 @@ impl Member {
     }
 
     fn write_files(&self, lines: &str) -> io::Result<()> {
-        fs::create_dir_all(&self.folder)?;
+        RealDisk.create_dir_all(&self.folder)?;
         fs::write(self.folder.join("myid"), format!("{}\n", self.id))?;
         let admin = match self.admin_port {
             Some(port) => format!("admin.serverAddress={}\nadmin.serverPort={port}", self.client.ip()),
@@ -369,7 +370,7 @@ fn check(config: &Config) -> Result<(IpAddr, u16), Failure> {
 
 /// Locks the folder, so that the files of a running ensemble are never rewritten. A member may run without a supervisor.
 fn lock(root: &Path, folder: impl Fn(u16) -> PathBuf) -> Result<File, Failure> {
-    let opened = fs::create_dir_all(root).and_then(|()| File::open(root));
+    let opened = RealDisk.create_dir_all(root).and_then(|()| File::open(root));
     let lock = opened.map_err(|error| failed(root, error))?;
     let user = match lock.try_lock() {
         Err(fs::TryLockError::WouldBlock) => "another zebu serve --ensemble".to_owned(),

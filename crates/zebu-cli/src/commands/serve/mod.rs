@@ -16,7 +16,7 @@ use std::sync::{Arc, OnceLock};
 use clap::Args;
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
-use zebu_server::config::{Level, Listen};
+use zebu_server::config::{Config, Level, Listen};
 use zebu_server::{ExitCode as ServerExit, Server};
 
 use self::reload::ConfigSource;
@@ -34,11 +34,12 @@ const MEMBERS_MAX: u16 = 9;
 
 /// Run a server.
 ///
-/// By default, the server listens on port 2181 and stores its data in ./zebu-data. If you give it a zoo.cfg, the server
-/// behaves as Java ZooKeeper would with that file.
+/// By default, the server listens on 127.0.0.1:2181 and stores its data in ./zebu-data. If you give it a zoo.cfg, the
+/// server behaves as Java ZooKeeper would with that file.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  zebu serve                                  # port 2181, data in ./zebu-data
+  zebu serve                                  # port 2181 of this machine, data in ./zebu-data
+  zebu serve -D clientPortAddress=0.0.0.0     # also for other machines
   zebu serve --ensemble 3                     # three servers on this machine, to try failures
   zebu serve /etc/zookeeper/conf/zoo.cfg      # the file of a Java server
   zebu serve -D clientPort=0 -D dataDir=/tmp/t   # a free port, which the log names
@@ -114,6 +115,7 @@ impl Serve {
                         Level::Warning => tracing::warn!(target: TARGET, "{notice}"),
                     }
                 }
+                log_loopback(&config);
                 config
             }
             Err(error) => {
@@ -180,6 +182,22 @@ impl Serve {
                 exit(ServerExit::Finished)
             }
             Err(fatal) => exit(fatal.code),
+        }
+    }
+}
+
+/// Says how to open a server that has no configuration file to other machines.
+fn log_loopback(config: &Config) {
+    let ports = [
+        ("clientPortAddress", config.client),
+        ("secureClientPortAddress", config.secure_client),
+    ];
+    for (key, listen) in ports.into_iter().filter(|_| config.file.is_none()) {
+        if listen
+            .and_then(|listen| listen.host)
+            .is_some_and(|host| host.is_loopback())
+        {
+            tracing::info!(target: TARGET, "only this machine can connect; to let others in, add -D {key}=0.0.0.0, or give a zoo.cfg");
         }
     }
 }

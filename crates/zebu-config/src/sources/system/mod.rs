@@ -11,6 +11,7 @@ use zebu_proto::text::decode;
 
 pub(crate) use self::unevaluated::Unevaluated;
 use self::unread::Unread;
+use crate::image;
 use crate::model::error::ConfigError;
 use crate::model::notice::{Notice, NoticeKind, Place};
 use crate::model::observing::Spans;
@@ -165,7 +166,14 @@ impl SystemProperties {
     pub fn from_environment(variable: impl Fn(&str) -> Option<String>) -> Self {
         let variables = VARIABLES
             .into_iter()
-            .chain([NO_AUTOCREATE, KAFKA_DEBUG, SOURCED, OTLP_ENDPOINT, logging::VARIABLE])
+            .chain([
+                NO_AUTOCREATE,
+                KAFKA_DEBUG,
+                SOURCED,
+                OTLP_ENDPOINT,
+                logging::VARIABLE,
+                image::IN_IMAGE,
+            ])
             .chain(otel::names());
         Self {
             variables: variables.filter_map(|name| Some((name, variable(name)?))).collect(),
@@ -197,6 +205,12 @@ impl SystemProperties {
         let defines = words.iter().filter_map(|word| word.strip_prefix("-D"));
         let defines = defines.filter(|name_and_value| !name_and_value.is_empty());
         defines.map(name_and_value).collect()
+    }
+
+    /// Returns whether the environment is that of one of zebu's images.
+    pub(crate) fn is_of_image(&self) -> bool {
+        let mut variables = self.variables.iter();
+        variables.any(|(name, value)| *name == image::IN_IMAGE && image::is_on(value))
     }
 
     /// Collects the properties from all sources, including scripts such as `java.env` in `folder`.

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use zebu_proto::snapshot::{HEADER, NodeRecord};
 use zebu_proto::txn::TxnRecord;
 use zebu_proto::{AclList, SessionId, Zxid};
-use zebu_store::{RealDisk, RecoverySink, SinkError, SnapshotDigest, Store, StoreError, StoreOptions};
+use zebu_store::{Disk as _, RealDisk, RecoverySink, SinkError, SnapshotDigest, Store, StoreError, StoreOptions};
 use zebu_tree::{Loader, Settings, Tree, Verdict};
 
 use super::RestoreError;
@@ -134,7 +134,7 @@ impl Folder {
     fn create(shared: &Shared) -> std::io::Result<Self> {
         let folder = Self(place(shared));
         folder.remove()?;
-        std::fs::create_dir_all(folder.0.join(VERSION_DIR))?;
+        RealDisk.create_dir_all(&folder.0.join(VERSION_DIR))?;
         Ok(folder)
     }
 

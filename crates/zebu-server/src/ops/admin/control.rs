@@ -43,7 +43,7 @@ use super::json::{Json, fields_of};
 use super::maintenance::{self, Arguments, Maintenance, REQUEST_BYTES_MAX, Refusal, invalid};
 use crate::connection::conn::ConnHandle;
 use crate::connection::sasl::ControlLogin;
-use crate::ops::console::traffic;
+use crate::ops::console::traffic::{self, Asker};
 use crate::ops::{sessions, strangers, words};
 use crate::state::gate;
 use crate::state::logins::{self, Failed};
@@ -176,25 +176,27 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
         let text = "not authorized: this needs the superuser (DigestAuthenticationProvider.superDigest, or superUser for SASL), all permissions on / by name, or the permission for reconfig";
         Err((status, format!("{text}; {}", credentials::seen(shared, ids))))
     };
+    let asker = Asker {
+        address: peer.ip(),
+        is_local,
+        ids: ids.clone(),
+    };
     let work = match command.as_str() {
         GetState::COMMAND => return describe(shared, move |shared| Ok(state(shared, &ids, is_local))).await,
         GetActivity::COMMAND => {
             let request = Value::Object(arguments.0);
             return describe(shared, move |shared| {
-                Ok(traffic::answer_activity(shared, &ids, is_local, &request))
+                Ok(traffic::answer_activity(shared, &asker, &request))
             })
             .await;
         }
         GetCulprits::COMMAND => {
-            return describe(shared, move |shared| {
-                Ok(traffic::answer_culprits(shared, &ids, is_local))
-            })
-            .await;
+            return describe(shared, move |shared| Ok(traffic::answer_culprits(shared, &asker))).await;
         }
         GetConnections::COMMAND => {
             let request = Value::Object(arguments.0);
             return describe(shared, move |shared| {
-                traffic::answer_connections(shared, is_local, &request)
+                traffic::answer_connections(shared, &asker, &request)
             })
             .await;
         }

@@ -38,14 +38,14 @@ impl Caller {
         Self::pass_gate(shared, request, login, ids).await
     }
 
-    /// Admits a visitor to the lists of clients, which need a login only if the server keeps strangers out. Returns the
+    /// Admits a visitor to the lists of clients, which need a login only if the server requires one. Returns the
     /// result of [`Caller::admit`] for those who may see the lists.
     pub(super) async fn admit_to_clients(shared: &Shared, request: &Request) -> Result<Result<Self, Refusal>, Refusal> {
         let (login, ids) = match identify(shared, request) {
-            Err(refusal) if !gate::keeps_strangers_out(&shared.config) => return Ok(Err(refusal)),
+            Err(refusal) if !gate::guards_lists(&shared.config) => return Ok(Err(refusal)),
             identified => identified?,
         };
-        let is_kept_out = gate::is_kept_out(shared, &ids);
+        let is_kept_out = gate::hides_lists(shared, &ids);
         // The gate may still find a certificate.
         match Self::pass_gate(shared, request, login, ids).await {
             Err(_) if is_kept_out => Err(gate::closed_without_login(&shared.config).into()),

@@ -32,7 +32,7 @@ pub(crate) struct Entrance {
 
 impl Entrance {
     /// Opens a connection that the server treats like a client connection from the address `peer`.
-    fn open(&self, shared: &Shared, peer: SocketAddr) -> io::Result<TcpStream> {
+    pub(super) fn open(&self, shared: &Shared, peer: SocketAddr) -> io::Result<TcpStream> {
         let (own, inner) = pair()?;
         inner.set_nonblocking(true)?;
         let place = match Descriptors::of(User::Client).are_short(&inner) {

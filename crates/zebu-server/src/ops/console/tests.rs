@@ -15,6 +15,7 @@ use crate::{Config, Server};
 mod edits;
 mod previews;
 mod searches;
+mod strangers;
 mod transfers;
 mod versions;
 mod visitors;
@@ -59,13 +60,22 @@ const STRANGER: From = From {
     ..ALICE_ELSEWHERE
 };
 
+/// A caller of the client port without a login.
+fn asker(address: Ipv4Addr) -> traffic::Asker {
+    traffic::Asker {
+        address: address.into(),
+        is_local: address == HERE,
+        ids: Vec::new(),
+    }
+}
+
 impl Trial {
     fn start() -> Self {
-        Self::with_nodes(None)
+        Self::with(|_| {})
     }
 
-    fn with_nodes(nodes: Option<ConsoleNodes>) -> Self {
-        Self::with(|config| config.admin.console_nodes = nodes)
+    fn with_nodes(nodes: ConsoleNodes) -> Self {
+        Self::with(|config| config.admin.console_nodes = Some(nodes))
     }
 
     /// Starts a server that other machines can reach.
@@ -83,6 +93,8 @@ impl Trial {
         let mut config = Config::for_test(dir.path());
         config.file = Some(dir.path().join("zoo.cfg"));
         config.auth.super_digest = Some(superuser::DIGEST.into());
+        // The rules for invented logins matter only if such visitors get in. `strangers` tests the default.
+        config.admin.console_nodes = Some(ConsoleNodes::All);
         change(&mut config);
         Self {
             server: Server::start(config).unwrap(),
@@ -285,10 +297,11 @@ fn setting_closes_every_document_with_paths_and_no_other() {
     };
     for (nodes, expected) in [
         (ConsoleNodes::All, [200, 200, 200]),
+        (ConsoleNodes::Known, [200, 403, 403]),
         (ConsoleNodes::Local, [200, 403, 403]),
         (ConsoleNodes::Off, [403, 403, 403]),
     ] {
-        let trial = Trial::with_nodes(Some(nodes));
+        let trial = Trial::with_nodes(nodes);
         *trial.server.shared.clients.open_ports.lock() = [Some(SocketAddr::from((ELSEWHERE, 2181))), None];
         let status = |from, document| {
             trial
@@ -451,9 +464,9 @@ fn busiest_paths_follow_console_nodes_on_both_ports() {
         (ConsoleNodes::Local, true, false),
         (ConsoleNodes::Off, false, false),
     ] {
-        let trial = Trial::with_nodes(Some(nodes));
+        let trial = Trial::with_nodes(nodes);
         Session::new(trial.server.client_address(), 30_000).create("/a", b"");
-        let asked = |address, request| traffic::answer_activity(&trial.server.shared, &[], address == HERE, &request);
+        let asked = |address, request| traffic::answer_activity(&trial.server.shared, &asker(address), &request);
         for (report, has_paths) in [
             (trial.read(NOBODY, "activity").1["servers"][0].clone(), here),
             (asked(HERE, json!({})), here),
@@ -494,11 +507,11 @@ fn client_port_keeps_its_rules_for_logins_and_lists_of_clients() {
     let mut client = Session::new(server.client_address(), 30_000);
     client.ask(&Op::auth("digest", "alice:secret"));
     client.create("/a", b"");
-    let [here, elsewhere] = [true, false];
-    let report = traffic::answer_activity(&server.shared, &[], elsewhere, &json!({}));
+    let [here, elsewhere] = [HERE, ELSEWHERE];
+    let report = traffic::answer_activity(&server.shared, &asker(elsewhere), &json!({}));
     assert_eq!([&report["paths"], &report["clients"]], [&json!([]); 2]);
-    let ask = |is_local, session: Value| {
-        traffic::answer_connections(&server.shared, is_local, &json!({ "sessions": [session] }))
+    let ask = |address, session: Value| {
+        traffic::answer_connections(&server.shared, &asker(address), &json!({ "sessions": [session] }))
     };
     let session = json!(format!("{:#x}", client.id()));
     assert_eq!(ask(here, session.clone()).unwrap()["clients"][0]["session"], session);

@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::{HashMap, HashSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use serde::Deserialize as _;
 use serde_json::{Value, json};
@@ -16,7 +16,7 @@ use zebu_proto::{Id, SessionId, path};
 use super::{clients, nodes};
 use crate::ops::culprits;
 use crate::ops::words::connections;
-use crate::state::gate;
+use crate::state::gate::{self, Origin};
 use crate::state::shared::Shared;
 use crate::telemetry::stats::{Load, Recent};
 
@@ -26,32 +26,52 @@ const ROWS_MAX: usize = 100;
 const WATCHERS_MAX: usize = 20;
 /// Number of children of one node that get their own rows. The others share the row `PARENT/*`.
 const SIBLINGS_MAX: usize = 10;
-const CLIENTS_HIDDEN: &str = "Other machines see clients only if 4lw.commands.whitelist has stat or cons.";
+const CLIENTS_HIDDEN: &str = "Other machines see clients only after the login of a known user, or if 4lw.commands.whitelist is set and has stat or cons.";
+
+/// The sender of a control request.
+pub(crate) struct Asker {
+    pub(crate) address: IpAddr,
+    pub(crate) is_local: bool,
+    pub(crate) ids: Vec<Id>,
+}
+
+impl Asker {
+    /// Returns the origin and the identities that count. A console forwards a request without its visitor's login.
+    pub(crate) fn standing(&self, shared: &Shared, is_forwarded: bool) -> (Origin, &[Id]) {
+        match is_forwarded {
+            false => (Origin::of(self.is_local), &self.ids),
+            true if self.is_local || shared.is_other_member(self.address) => (Origin::Member, &[]),
+            true => (Origin::Elsewhere, &[]),
+        }
+    }
+}
 
 /// Answers the request `activity` on the client port.
-pub(crate) fn answer_activity(shared: &Shared, ids: &[Id], is_local: bool, request: &Value) -> Value {
+pub(crate) fn answer_activity(shared: &Shared, asker: &Asker, request: &Value) -> Value {
     let GetActivity { is_forwarded } = GetActivity::deserialize(request).unwrap_or_default();
-    let is_here = is_local && !is_forwarded;
-    let ids = if is_forwarded { &[] } else { ids };
-    let admitted = gate::admit_to_statistics(shared, is_here, ids);
+    let (origin, ids) = asker.standing(shared, is_forwarded);
+    let admitted = gate::admit_to_statistics(shared, origin, ids);
     let reader = admitted.map(|()| ids).map_err(|closed| match closed {
         // The visitor's login does not come along, so advice to log in would not help.
-        gate::Closed::NotKnown if is_forwarded => "It shows its paths only in its own console.".to_owned(),
+        gate::Closed::NotKnown | gate::Closed::NotProved if is_forwarded => {
+            "It shows its paths only in its own console.".to_owned()
+        }
         closed => closed.to_string(),
     });
-    let mut report = activity(shared, reader, shows_clients(shared, is_here));
+    let mut report = activity(shared, reader, shows_clients(shared, origin, ids));
     // Whoever knows the id of a session can take it over, and `stat` does not show it.
-    if !is_here && !shared.current_config().four_letter_words.allows("cons") {
+    if origin != Origin::Here && !shared.current_config().four_letter_words.allows("cons") {
         report.clients.iter_mut().for_each(|client| client.session = None);
     }
     json!(report)
 }
 
 /// Answers the request `connections` on the client port.
-pub(crate) fn answer_connections(shared: &Shared, is_local: bool, request: &Value) -> Result<Value, String> {
+pub(crate) fn answer_connections(shared: &Shared, asker: &Asker, request: &Value) -> Result<Value, String> {
     let request = GetConnections::deserialize(request).ok();
     let is_forwarded = request.as_ref().is_some_and(|request| request.is_forwarded);
-    if !shows_clients(shared, is_local && !is_forwarded) {
+    let (origin, ids) = asker.standing(shared, is_forwarded);
+    if !shows_clients(shared, origin, ids) {
         return Err(CLIENTS_HIDDEN.to_owned());
     }
     let sessions = request.and_then(|request| request.sessions.iter().map(|id| session_id(id)).collect());
@@ -60,17 +80,21 @@ pub(crate) fn answer_connections(shared: &Shared, is_local: bool, request: &Valu
 }
 
 /// Answers the request `culprits` on the client port.
-pub(crate) fn answer_culprits(shared: &Shared, ids: &[Id], is_local: bool) -> Value {
-    let admitted = gate::admit_to_statistics(shared, is_local, ids);
+pub(crate) fn answer_culprits(shared: &Shared, asker: &Asker) -> Value {
+    let (origin, ids) = asker.standing(shared, false);
+    let admitted = gate::admit_to_statistics(shared, origin, ids);
     culprits::refresh(shared);
     let culprits = culprits::report(shared, admitted.ok().map(|()| ids));
     json!(Culprits { culprits })
 }
 
 /// Returns whether a caller of the client port may see the addresses of clients.
-pub(crate) fn shows_clients(shared: &Shared, is_here: bool) -> bool {
+pub(crate) fn shows_clients(shared: &Shared, origin: Origin, ids: &[Id]) -> bool {
     let words = &shared.current_config().four_letter_words;
-    is_here || words.allows("stat") || words.allows("cons")
+    match words.is_default() {
+        true => !gate::is_stranger(shared, origin, ids),
+        false => origin == Origin::Here || words.allows("stat") || words.allows("cons"),
+    }
 }
 
 pub(super) fn session_id(text: &str) -> Option<SessionId> {

@@ -19,5 +19,5 @@ mod reference;
 mod table;
 mod view;
 
-pub(crate) use self::monitor::{Value, mntr, values};
+pub(crate) use self::monitor::{Value, mntr, mntr_without_names, names_znode, values};
 pub(crate) use self::port::{MetricsPorts, check_files};

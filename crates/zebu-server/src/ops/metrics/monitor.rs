@@ -44,8 +44,22 @@ impl From<Number> for Value {
 
 /// Returns the reply to `mntr`.
 pub(crate) fn mntr(shared: &Shared) -> String {
+    lines(shared, values(shared).into_iter())
+}
+
+/// Returns the reply to `mntr` for a stranger.
+pub(crate) fn mntr_without_names(shared: &Shared) -> String {
+    lines(shared, values(shared).into_iter().filter(|(key, _)| !names_znode(key)))
+}
+
+/// Returns whether a key contains the name of a top-level znode.
+pub(crate) fn names_znode(key: &str) -> bool {
+    key.ends_with("_per_namespace")
+}
+
+fn lines(shared: &Shared, values: impl Iterator<Item = (String, Value)>) -> String {
     let mut reply = String::new();
-    for (key, value) in values(shared) {
+    for (key, value) in values {
         let _ = match value {
             // ClickHouse's `system.zookeeper_info` fails on a fraction.
             Value::Decimal(ms) if shared.config.keeper_enabled && key == "avg_latency" => {

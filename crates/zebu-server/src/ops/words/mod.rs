@@ -14,6 +14,7 @@
 //! * dates are in UTC; Java uses the time zone of the machine;
 //! * lists are sorted (connections by age, sessions by id, paths by name); Java uses the order of its hash tables;
 //! * control characters and line breaks in paths are escaped;
+//! * under the default whitelist, a stranger from another machine gets no clients and no names of znodes;
 //! * `dump` lists connections on a port with TLS too; Java lists them only on a port without TLS;
 //! * `mntr` reports 0 for stages that zebu does not have (`metrics::table`);
 //! * `envi` shows `<NA>` for properties of a JVM, and reports the memory of the process and the machine.
@@ -25,14 +26,15 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zebu_config::FourLetterWords;
-use zebu_node::Close;
+use zebu_node::{Close, Connection as _};
 use zebu_proto::client::keeper::API_VERSION_TEXT;
 use zebu_proto::jute::Write as _;
 
 use self::listing::{Order, Part};
-use crate::connection::conn::Conn;
+use crate::connection::conn::{Conn, ConnHandle};
 use crate::connection::outbox::Flushed;
-use crate::ops::metrics::conditions;
+use crate::ops::metrics::{self, conditions};
+use crate::state::gate::{self, Origin};
 use crate::state::shared::{ServerRole, Shared};
 
 pub(crate) mod connections;
@@ -242,6 +244,8 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<Pa
         return Some(refusal.into());
     }
     let desk = &shared.clients.words;
+    let hides_lists =
+        allowed.is_default() && gate::is_stranger(shared, Origin::of(conn.is_local), &ConnHandle(conn.clone()).ids());
     let text = match word {
         Word::Ruok => "imok".into(),
         Word::Isro if !shared.serves_clients() => "null".into(),
@@ -263,11 +267,13 @@ async fn answer(shared: &Arc<Shared>, conn: &Arc<Conn>, word: Word) -> Option<Pa
         Word::Conf => assemble(&desk.files, shared, files::configuration).await?,
         Word::Dirs if shared.config.keeper_enabled => assemble(&desk.files, shared, keeper::sizes).await?,
         Word::Dirs => assemble(&desk.files, shared, files::sizes).await?,
-        Word::Mntr => assemble(&desk.files, shared, crate::ops::metrics::mntr).await?,
+        Word::Mntr if hides_lists => assemble(&desk.files, shared, metrics::mntr_without_names).await?,
+        Word::Mntr => assemble(&desk.files, shared, metrics::mntr).await?,
+        Word::Stat if hides_lists => overview::with_clients(shared, None),
         Word::Stat => {
             let conn = conn.clone();
             assemble(&desk.listings, shared, move |shared| {
-                overview::with_clients(shared, &conn)
+                overview::with_clients(shared, Some(&conn))
             })
             .await?
         }

@@ -23,12 +23,15 @@ pub(super) fn server(shared: &Shared) -> String {
     out
 }
 
-/// Answers `stat`, which is `srvr` with a client list and without conditions.
-pub(super) fn with_clients(shared: &Shared, asker: &Arc<Conn>) -> String {
+/// Answers `stat`, which is `srvr` with a client list and without conditions. The list has the clients on the port
+/// of `asker`, and is empty without one.
+pub(super) fn with_clients(shared: &Shared, asker: Option<&Arc<Conn>>) -> String {
     let mut out = String::new();
     head(shared, &mut out);
     out.push_str("Clients:\n");
-    connections::list(shared, asker, connections::Form::Brief, &mut out);
+    if let Some(asker) = asker {
+        connections::list(shared, asker, connections::Form::Brief, &mut out);
+    }
     out.push('\n');
     numbers(shared, &mut out);
     out

@@ -5,7 +5,10 @@
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
+
+use zebu_store::{Disk as _, RealDisk};
 
 use super::queue;
 
@@ -29,7 +32,7 @@ pub(super) struct AuditFile {
 impl AuditFile {
     pub(super) fn open(path: &Path) -> io::Result<Self> {
         if let Some(folder) = path.parent() {
-            std::fs::create_dir_all(folder)?;
+            RealDisk.create_dir_all(folder)?;
         }
         Ok(Self {
             path: path.to_owned(),
@@ -108,7 +111,8 @@ impl AuditFile {
 }
 
 fn append_to(path: &Path) -> io::Result<File> {
-    OpenOptions::new().create(true).append(true).open(path)
+    // The lines name users, addresses and znodes, so other users of the machine get no access.
+    OpenOptions::new().create(true).append(true).mode(0o660).open(path)
 }
 
 #[cfg(test)]

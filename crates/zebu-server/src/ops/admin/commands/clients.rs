@@ -20,11 +20,16 @@ pub(super) enum Form {
     Full,
 }
 
-/// Returns `before`, followed by two lists of connections: those of the regular client port, and those of the port for TLS.
-pub(super) fn list(mut before: Fields, form: Form, command: &str) -> Listing {
-    const BETWEEN: &str = " ],\n  \"secure_connections\" : [";
+/// Returns `before`, followed by the two lists of [`list`] without a connection.
+pub(super) fn with_empty_lists(mut before: Fields) -> Fields {
     before.extend(["connections", "secure_connections"].map(|name| (name.to_owned(), Json::List(Vec::new()))));
-    let text = text_of(before, command, Json::Null);
+    before
+}
+
+/// Returns `before`, followed by two lists of connections: those of the regular client port, and those of the port for TLS.
+pub(super) fn list(before: Fields, form: Form, command: &str) -> Listing {
+    const BETWEEN: &str = " ],\n  \"secure_connections\" : [";
+    let text = text_of(with_empty_lists(before), command, Json::Null);
     let (head, tail) = text.rsplit_once(BETWEEN).unwrap_or((&text, ""));
     let (mut after, mut is_secure, mut separator) = (None, false, " ");
     let add = move |shared: &Shared, out: &mut String| {

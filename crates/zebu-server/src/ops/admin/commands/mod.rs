@@ -20,6 +20,7 @@ use super::json::{Fields, Json, fields};
 use super::maintenance::{self, Arguments, Maintenance};
 use crate::base::java_text::Host;
 use crate::ops::foreign::{has_foreign_host, is_foreign};
+use crate::ops::metrics;
 use crate::ops::words::listing::{Order, Subject};
 use crate::ops::words::{dump::Sessions, on_another_thread, wait_for_turn};
 use crate::state::shared::Shared;
@@ -39,7 +40,7 @@ pub(super) use self::snapshot::RateLimit;
 const LOG_TARGET: &str = "zebu_server::admin::commands";
 
 const JSON: &str = "application/json";
-const NOT_KNOWN: &str = "This server admits only known users (digest.checkPasswords): send the header Authorization: digest USER:PASSWORD, as a user of the JAAS file or as the superuser";
+const NOT_KNOWN: &str = "This server admits only known users: send the header Authorization: digest USER:PASSWORD, as the superuser, or with digest.checkPasswords as a user of the JAAS file";
 
 /// A command.
 struct Command {
@@ -57,9 +58,9 @@ struct Command {
 enum Access {
     /// Anyone, because the command is read-only.
     Everybody,
-    /// The command lists paths or sessions, so a server that keeps strangers out asks for a login.
+    /// The command lists paths or sessions, so a server that requires logins asks for one.
     Users,
-    /// Like `Users`. The command changes the server's state, so requests made by web pages on other sites are refused too.
+    /// The command changes the server's state. A server that keeps strangers out asks for a login, and requests made by web pages on other sites are refused too.
     Operators,
     /// Callers with all permissions on `/`.
     Administrators,
@@ -205,8 +206,9 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
     };
     let needs_ids = match command.access {
         Access::Administrators => true,
-        Access::Everybody if !matches!(command.work, Work::Monitor) => false,
-        Access::Everybody | Access::Users | Access::Operators => gate::keeps_strangers_out(&shared.config),
+        Access::Operators => gate::keeps_strangers_out(&shared.config),
+        Access::Everybody if !matches!(command.work, Work::Monitor | Work::Connections(..)) => false,
+        Access::Everybody | Access::Users => gate::guards_lists(&shared.config),
     };
     let ids = match needs_ids {
         true => credentials::identities(shared, &request).await,
@@ -288,9 +290,7 @@ fn check_access(
     let is_protected = match command.access {
         Access::Everybody => return Ok(()),
         // A browser presents its address and its certificate for any page.
-        Access::Users => {
-            gate::keeps_strangers_out(&shared.config) && ids.is_ok() && !credentials::has_password(headers)
-        }
+        Access::Users => gate::guards_lists(&shared.config) && ids.is_ok() && !credentials::has_password(headers),
         Access::Operators => true,
         // A request with a password needs no protection against cross-site request forgery, because a malicious web
         // page would not know the password.
@@ -313,7 +313,7 @@ fn check_access(
         Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
         Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
     })?;
-    if gate::is_kept_out(shared, ids) {
+    if gate::is_kept_out(shared, ids) || command.access == Access::Users && gate::hides_lists(shared, ids) {
         logins::note_refused(shared, ids, request.peer);
         return Err((StatusCode::FORBIDDEN, NOT_KNOWN));
     }
@@ -338,12 +338,16 @@ async fn run(admin: &Admin, shared: &Arc<Shared>, command: &Command, request: Re
         Work::Monitor => {
             let mut fields = on_another_thread(wait_for_turn(&desk.files).await?, shared, server::monitor).await?;
             // Monitoring needs no login, but these keys contain the names of top-level znodes.
-            if gate::is_kept_out(shared, ids) {
-                fields.retain(|(key, _)| !key.ends_with("_per_namespace"));
+            if gate::hides_lists(shared, ids) {
+                fields.retain(|(key, _)| !metrics::names_znode(key));
             }
             fields
         }
         Work::Walk(visit) => on_another_thread(wait_for_turn(&desk.listings).await?, shared, visit).await?,
+        // The numbers of `stats` need no login.
+        Work::Connections(before, _) if gate::hides_lists(shared, ids) => {
+            clients::with_empty_lists(on_another_thread(wait_for_turn(&desk.files).await?, shared, before).await?)
+        }
         Work::Connections(before, form) => {
             let write = move |shared: &Shared| clients::list(before(shared), form, name).write_part(shared);
             let first = on_another_thread(wait_for_turn(&desk.listings).await?, shared, write).await?;
@@ -429,6 +433,9 @@ fn text_of(mut fields: Fields, name: &str, error: Json) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
+    use zebu_testkit::client::Session;
+    use zebu_testkit::{http, superuser};
+
     use super::*;
     use crate::state::shared::ServerRole;
     use crate::{Config, Server};
@@ -447,6 +454,47 @@ mod tests {
         let command = |name| COMMANDS.iter().find(|command| command.names[0] == name).unwrap();
         assert!(!command("monitor").is_available(shared));
         assert!(command("zabstate").is_available(shared));
+    }
+
+    #[test]
+    fn no_route_lists_clients_without_a_login_where_logins_are_required() {
+        for (scheme, checks_passwords) in [("digest", true), ("digest", false), ("sasl", false), ("x509", false)] {
+            let dir = tempfile::tempdir().unwrap();
+            let mut config = Config::for_test(dir.path());
+            let users = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="b"; };"#;
+            std::fs::write(config.sasl.jaas_file.insert(dir.path().join("jaas.conf")), users).unwrap();
+            (config.admin.enabled, config.admin.address, config.admin.port) = (true, "127.0.0.1".to_owned(), 0);
+            config.auth.super_digest = Some(superuser::DIGEST.into());
+            config.auth.enforced_schemes = Some(vec![scheme.to_owned()]);
+            config.auth.checks_passwords = checks_passwords;
+            let server = Server::start(config).unwrap();
+            let (admin, client) = (
+                server.admin_address().unwrap(),
+                Session::new(server.client_address(), 30_000),
+            );
+            let session = format!("{:#x}", client.id());
+            let marks = [
+                client.socket().local_addr().unwrap().to_string(),
+                session.clone(),
+                client.id().to_string(),
+            ];
+            let names = COMMANDS.iter().flat_map(|command| command.names);
+            let documents = ["status", "history", "clients", "activity", "watches", "session"];
+            let documents = documents.map(|name| format!("/console/data/{name}?id={session}"));
+            for route in names.map(|name| format!("/commands/{name}")).chain(documents) {
+                let response = http::get(admin, &route);
+                let text = response.text();
+                assert!(
+                    !marks.iter().any(|mark| text.contains(mark)),
+                    "{scheme}, {route}: {text}"
+                );
+            }
+            assert!(http::get(admin, "/commands/stats").json()["node_count"].is_number());
+            for name in ["stats", "connections"] {
+                let request = http::Request::new(admin, &format!("GET /commands/{name}")).by_superuser();
+                assert!(request.send().text().contains(&marks[0]), "{scheme}, {name}");
+            }
+        }
     }
 
     #[test]

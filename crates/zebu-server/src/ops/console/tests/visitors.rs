@@ -8,7 +8,7 @@ const EDIT: &str = "/console/data/node?path=/a&version=-1";
 const READ: &str = "/console/data/node?path=/a";
 
 /// Starts a server with the open node `/a`, on which Alice is a known user.
-fn with_users(change: impl FnOnce(&mut Config)) -> Trial {
+pub(super) fn with_users(change: impl FnOnce(&mut Config)) -> Trial {
     let trial = Trial::public(|config| {
         let file = config.data_dir.join("jaas.conf");
         let text = r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_alice="secret"; };"#;
