@@ -204,7 +204,8 @@ backup:
   existingSecret: ""
   # In place of S3: the claim of a volume.
   existingClaim: ""
-  keep: 7d
+  # Empty: a week of what the continuous backup wrote. With a duration, older single backups in the target go too.
+  keep: ""
   # The backup holds the tree in memory. Those of the servers if it is empty.
   resources: {}
 

@@ -31,7 +31,9 @@ spec:
             - --config=/conf/zoo.cfg
             - {{ print "--to=" (.to | default "/backup/zebu") | quote }}
             - --follow
-            - {{ print "--keep=" (.keep | default "7d") | quote }}
+            {{- with .keep }}
+            - {{ print "--keep=" . | quote }}
+            {{- end }}
           {{- if $.Values.metrics.enabled }}
             - --metrics=0.0.0.0:{{ include "zebu.metricsPort" $ }}
           ports:

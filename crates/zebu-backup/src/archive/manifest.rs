@@ -1,5 +1,7 @@
 //! `manifest.json`: what a backup contains. Files that it does not cover are not part of the backup.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use zebu_proto::Zxid;
@@ -25,6 +27,12 @@ pub(super) struct Manifest {
     #[serde(default)]
     pub(super) is_followed: bool,
     pub(super) parts: Vec<Part>,
+    /// The parts that have expired, and whose folders may still be there.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) expired: Vec<String>,
+    /// The highest number of a folder that a writer has found and this manifest does not list. New parts get higher ones.
+    #[serde(default)]
+    pub(super) unlisted_number: u32,
 }
 
 impl Manifest {
@@ -66,7 +74,16 @@ impl Manifest {
 
     pub(super) fn next_number(&self) -> u32 {
         let newest = self.parts.last().and_then(|part| Part::number_of(&part.name));
-        newest.unwrap_or(0).saturating_add(1)
+        newest.unwrap_or(0).max(self.unlisted_number).saturating_add(1)
+    }
+
+    /// Returns those of the `names` at the top that are folders of parts, and neither listed nor expired.
+    pub(super) fn unlisted(&self, names: &[String]) -> BTreeSet<String> {
+        let is_known = |name: &String| self.expired.contains(name) || self.parts.iter().any(|part| part.name == *name);
+        let unlisted = names
+            .iter()
+            .filter(|name| Part::number_of(name).is_some() && !is_known(name));
+        unlisted.cloned().collect()
     }
 
     /// Checks that this is not an older copy of the manifest. `names` were at the top before the manifest was read.
@@ -76,7 +93,7 @@ impl Manifest {
             .iter()
             .find(|name| Part::number_of(name) > Some(self.next_number()))
         {
-            Some(name) => Err(target.damaged(MANIFEST, format!("it is older than {name}; save to a new target"))),
+            Some(name) => Err(target.damaged(MANIFEST, format!("it is older than {name}; put the newest one back"))),
             None => Ok(()),
         }
     }
@@ -101,6 +118,9 @@ pub struct Part {
     pub until_ms: i64,
     /// Whether `first` is the last state of the part before. If not, a gap lies between the two.
     pub continues: bool,
+    /// Whether a continuous backup wrote the part. Earlier releases have not recorded that.
+    #[serde(default)]
+    pub(super) is_continuous: bool,
     /// Number of nodes in the snapshot.
     pub nodes: u64,
     /// `None` after the snapshot was thinned out. The parts before then lead to `first`.
@@ -175,6 +195,11 @@ impl Part {
         let (number, writer) = name.strip_prefix("part-")?.split_once('-')?;
         let number = number.parse().ok()?;
         (name == Self::name_for(number, u32::from_str_radix(writer, 16).ok()?)).then_some(number)
+    }
+
+    /// Returns whether the name of a part is one that this writer gives.
+    pub(super) fn is_by(name: &str, writer: u32) -> bool {
+        Self::number_of(name).is_some_and(|number| name == Self::name_for(number, writer))
     }
 
     pub(super) fn folder_of(name: &str) -> String {

@@ -10,6 +10,7 @@ mod lease;
 mod manifest;
 mod objects;
 mod part_files;
+mod retention;
 mod s3;
 mod target;
 #[cfg(test)]
@@ -30,6 +31,7 @@ pub use self::manifest::{Mark, Part, Span};
 use self::objects::Objects;
 pub use self::part_files::Depth;
 pub(crate) use self::part_files::PartFiles;
+pub(crate) use self::retention::Mandate;
 pub use self::target::{StoreOptions, Target};
 pub(crate) use self::writer::Writer;
 
@@ -95,6 +97,33 @@ impl Archive {
     /// Returns the parts, oldest first. There is at least one.
     pub fn parts(&self) -> &[Part] {
         &self.manifest.parts
+    }
+
+    /// Returns a warning for each folder with data that the manifest does not list.
+    ///
+    /// # Errors
+    /// If the target cannot be read.
+    pub fn unlisted_parts(&self) -> Result<Vec<String>, ArchiveError> {
+        let mut warnings = Vec::new();
+        for name in self.manifest.unlisted(&self.objects.top()?) {
+            warnings.extend(self.has_data(&name)?.then(|| self.about_unlisted(&name)));
+        }
+        Ok(warnings)
+    }
+
+    /// Returns whether a folder has a snapshot or a log. A file gets such a name only when it is complete.
+    fn has_data(&self, name: &str) -> Result<bool, ArchiveError> {
+        let folder = Part::folder_of(name);
+        let files = PartFiles::among(&self.objects.list(&folder)?, &self.root(), &folder, Arc::new(RealDisk));
+        Ok(files.snapshot.is_some() || !files.logs.is_empty())
+    }
+
+    fn about_unlisted(&self, name: &str) -> String {
+        format!(
+            "{}/{name} has data that the manifest does not list, after a crash or because an older manifest was put back. It is \
+             kept and never expires. To restore from it, give that folder, or a copy of it, to --from. Otherwise delete it",
+            self.target
+        )
     }
 
     /// Returns the id of the newest part's ensemble, if its leader has named one.

@@ -8,7 +8,9 @@ use zebu_tree::Tree;
 use super::lease::{LEASE, Lease};
 use super::manifest::{Checksum, MANIFEST, Manifest};
 use super::objects::{Objects, Stored, Version};
-use super::{Archive, ArchiveError, Depth, LastTxn, Mark, Origin, Part, SKEW_MS_MAX, Target, folder, formats};
+use super::{
+    Archive, ArchiveError, Depth, LastTxn, Mandate, Mark, Origin, Part, SKEW_MS_MAX, Target, folder, formats, retention,
+};
 use crate::pipeline;
 
 /// A bucket cannot append, so each commit writes the newest log file again. The next file begins when these writes add
@@ -34,6 +36,9 @@ pub(crate) struct Writer {
     /// Whether this process began the newest part. Only then may it append.
     has_part: bool,
     log: Option<OpenLog>,
+    mandate: Mandate,
+    /// The folders with data that the manifest does not list, and that have been reported.
+    unlisted: BTreeSet<String>,
     /// The device of a folder.
     device: Option<u64>,
     /// Whether a file has been missed since the last [`Writer::check_newest_part`].
@@ -52,18 +57,23 @@ struct OpenLog {
 
 impl Writer {
     /// Takes over a target that is empty or has a backup. The caller will remove the parts that end before `keep_ms`.
-    pub(crate) fn open(target: &Target, keep_ms: i64) -> Result<Self, ArchiveError> {
-        Self::with_objects(target, target.objects()?, keep_ms)
+    pub(crate) fn open(target: &Target, mandate: Mandate, keep_ms: i64) -> Result<Self, ArchiveError> {
+        Self::with_objects(target, target.objects()?, mandate, keep_ms)
     }
 
-    pub(super) fn with_objects(target: &Target, objects: Arc<dyn Objects>, keep_ms: i64) -> Result<Self, ArchiveError> {
+    pub(super) fn with_objects(
+        target: &Target,
+        objects: Arc<dyn Objects>,
+        mandate: Mandate,
+        keep_ms: i64,
+    ) -> Result<Self, ArchiveError> {
         // Look before taking the lease, so that no file is left in a wrong place.
         let (before, _) = read_manifest(target, &*objects)?;
         let writer = fastrand::u32(..);
         let lease = match Lease::take(target, &objects, writer) {
             // A store that is full accepts the lease after the removal.
             Err(error @ ArchiveError::Store { .. })
-                if error.may_be_full() && count_expired(&before.parts, keep_ms) > 0 =>
+                if error.may_be_full() && !mandate.expired(&before.parts, keep_ms).is_empty() =>
             {
                 None
             }
@@ -82,6 +92,8 @@ impl Writer {
             version: found.version,
             has_part: false,
             log: None,
+            mandate,
+            unlisted: BTreeSet::new(),
             device: match target {
                 Target::Folder(root) => folder::device(root),
                 Target::S3 { .. } => None,
@@ -120,6 +132,11 @@ impl Writer {
             objects: self.objects.clone(),
             manifest: self.stored.clone(),
         }
+    }
+
+    /// Returns the parts that stay whole, however old they are.
+    pub(crate) fn spared(&self) -> impl Iterator<Item = &Part> {
+        self.parts().iter().filter(|part| self.mandate.spares(part))
     }
 
     /// Whether a backup has followed the servers into this target.
@@ -180,6 +197,7 @@ impl Writer {
             last: first,
             until_ms: first.time_ms,
             continues: same.is_some(),
+            is_continuous: self.mandate.follows,
             nodes: tree.node_count() as u64,
             snapshot: None,
             is_compressed: true,
@@ -264,40 +282,58 @@ impl Writer {
         self.write_manifest(self.next.clone())
     }
 
-    /// Removes the parts that no moment since `keep_ms` needs, and what killed writers have left behind. Returns whether
-    /// there was anything to remove.
+    /// Removes the parts that have expired by `keep_ms`, and what killed writers have left. Returns whether there was
+    /// anything to remove.
     pub(crate) fn expire(&mut self, keep_ms: i64) -> Result<bool, ArchiveError> {
         // List first: a writer that takes over later creates its folders later, and one that has taken over makes the
         // write of the manifest fail.
-        let mut folders: BTreeSet<_> = self.objects.top()?.into_iter().collect();
-        let mut manifest = self.stored.clone();
-        let count = count_expired(&manifest.parts, keep_ms);
-        let expired: Vec<_> = manifest.parts.drain(..count).map(|part| part.name).collect();
-        let kept = &self.next.parts[count..];
-        folders.retain(|name| Part::number_of(name).is_some() && kept.iter().all(|part| part.name != *name));
-        if count == 0 && folders.is_empty() {
+        let names = self.objects.top()?;
+        let leftovers = self.leftovers(&names)?;
+        let expired = self.mandate.expired(&self.stored.parts, keep_ms);
+        let without_expired = |manifest: &Manifest| {
+            let mut manifest = manifest.clone();
+            retention::remove(&mut manifest.parts, &expired);
+            manifest.expired.extend(expired.iter().cloned());
+            manifest.expired.retain(|name| names.contains(name));
+            manifest
+        };
+        let (manifest, next) = (without_expired(&self.stored), without_expired(&self.next));
+        if expired.is_empty() && leftovers.is_empty() && manifest.expired.is_empty() {
+            self.next = next;
             return Ok(false);
         }
-        let is_written = match self.write_manifest(manifest.clone()) {
-            // A full target accepts no manifest until the files are gone.
-            Err(error) if error.may_be_full() && count > 0 => {
-                self.check_manifest_is_own()?;
-                folders.retain(|name| expired.contains(name));
-                false
+        match self.write_manifest(manifest.clone()) {
+            Ok(()) => {
+                self.next = next;
+                let mut folders = manifest.expired.iter().chain(&leftovers);
+                folders.try_for_each(|name| self.objects.remove_folder(name))?;
             }
-            written => written.map(|()| true)?,
-        };
-        let remove = |objects: &dyn Objects| folders.iter().try_for_each(|name| objects.remove_folder(name));
-        if is_written {
-            self.next.parts.drain(..count);
-            remove(&*self.objects)?;
-        } else {
-            remove(&*self.objects)?;
-            self.next.parts.drain(..count);
-            self.stored = manifest.clone();
-            self.write_manifest(manifest)?;
+            // A full target accepts no manifest until the files are gone.
+            Err(error) if error.may_be_full() && !expired.is_empty() => {
+                self.check_manifest_is_own()?;
+                let mut folders = manifest.expired.iter();
+                folders.try_for_each(|name| self.objects.remove_folder(name))?;
+                (self.stored, self.next) = (manifest.clone(), next);
+                self.write_manifest(manifest)?;
+            }
+            Err(error) => return Err(error),
         }
         Ok(true)
+    }
+
+    /// Returns the unlisted folders that cannot be anybody's backup: those without a complete file, and this writer's
+    /// own failed attempts. Reports the others, once each.
+    fn leftovers(&mut self, names: &[String]) -> Result<Vec<String>, ArchiveError> {
+        let (archive, mut leftovers) = (self.archive(), Vec::new());
+        for name in &self.next.unlisted(names) - &self.unlisted {
+            if Part::is_by(&name, self.next.writer) || !archive.has_data(&name)? {
+                leftovers.push(name);
+            } else {
+                tracing::warn!("{}", archive.about_unlisted(&name));
+                self.unlisted.insert(name);
+            }
+        }
+        Ok(leftovers)
     }
 
     /// Removes the snapshot of a committed part. The caller has checked that the parts before lead to it.
@@ -404,28 +440,13 @@ fn unsteady(target: &Target, key: &str) -> ArchiveError {
     }
 }
 
-/// Returns how many of the oldest parts no moment since `keep_ms` needs. The first one that stays has a snapshot.
-fn count_expired(parts: &[Part], keep_ms: i64) -> usize {
-    let Some((newest, older)) = parts.split_last() else {
-        return 0;
-    };
-    // A time after the end of the backup comes from a wrong clock, and must not keep the parts after it for ever.
-    let undecided = older
-        .iter()
-        .take_while(|part| part.until_ms < keep_ms || part.until_ms > newest.until_ms);
-    let expired = older[..undecided.count()]
-        .iter()
-        .rposition(|part| part.until_ms < keep_ms);
-    let first_needed = expired.map_or(0, |last| last + 1);
-    parts[..=first_needed].iter().rposition(Part::has_snapshot).unwrap_or(0)
-}
-
 fn read_manifest(target: &Target, objects: &dyn Objects) -> Result<(Manifest, Stored), ArchiveError> {
     let mut names = objects.top()?;
     if let Some(stored) = objects.read(MANIFEST)? {
-        let manifest = Manifest::decode(&stored.bytes, target)?;
-        // Later parts must not be removed as leftovers.
-        manifest.check_is_newest(&names, target)?;
+        let mut manifest = Manifest::decode(&stored.bytes, target)?;
+        let unlisted = manifest.unlisted(&names);
+        let numbers = unlisted.iter().filter_map(|name| Part::number_of(name));
+        manifest.unlisted_number = numbers.fold(manifest.unlisted_number, u32::max);
         return Ok((manifest, stored));
     }
     if names.iter().any(|name| Part::number_of(name).is_some()) {

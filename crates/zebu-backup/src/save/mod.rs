@@ -25,7 +25,9 @@ use zebu_link::protection::SetupError;
 pub use self::metrics::Metrics;
 pub use self::observer::{Leader, Unasked};
 use self::recorder::Recorder;
-use crate::archive::{ArchiveError, Part, Target};
+use crate::archive::{ArchiveError, Mandate, Part, Target};
+
+const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
 
 /// A backup to take.
 pub struct Save {
@@ -35,7 +37,8 @@ pub struct Save {
     pub target: Target,
     /// Whether to keep storing transactions until `stop` is set.
     pub follows: bool,
-    /// How far back moments stay restorable. `None` keeps everything.
+    /// How far back moments stay restorable. With `None`, a continuous backup keeps a week of its own, and all single
+    /// backups stay.
     pub keep: Option<Duration>,
     /// Age of a part after which the next transaction begins a new one.
     pub snapshot_every: Duration,
@@ -54,6 +57,18 @@ impl Save {
     /// If the target is unusable, or belongs to another writer or another ensemble.
     pub fn run(&self) -> Result<Part, SaveError> {
         Recorder::new(self)?.run()
+    }
+
+    /// Returns the age at which the parts of [`Save::mandate`] expire.
+    fn retention(&self) -> Option<Duration> {
+        self.keep.or(self.follows.then_some(KEEP_WHILE_FOLLOWING))
+    }
+
+    const fn mandate(&self) -> Mandate {
+        Mandate {
+            follows: self.follows,
+            spares_singles: self.keep.is_none(),
+        }
     }
 }
 

@@ -66,7 +66,7 @@ pub(super) struct Recorder<'s> {
     began: Instant,
     expired_at: Instant,
     checked_at: Instant,
-    /// Parts that keep their snapshot, because the files before it are damaged.
+    /// Parts that keep their snapshot, because they never expire, or because the files before it are damaged.
     spared: BTreeSet<String>,
     mismatches: u32,
     /// The last failure of the feed that was logged, and when.
@@ -81,10 +81,21 @@ impl<'s> Recorder<'s> {
             save,
             has_worked: false,
         };
-        let mut writer = store.persist(|| Writer::open(&save.target, keep_from(save, clock.date_ms(began_ms))))?;
+        let mut writer =
+            store.persist(|| Writer::open(&save.target, save.mandate(), keep_from(save, clock.date_ms(began_ms))))?;
         store.has_worked = writer.has_lease();
         *writer.is_followed() |= save.follows;
         let catches_up = *writer.is_followed();
+        let spared = BTreeSet::from_iter(writer.spared().map(|part| part.name.clone()));
+        if let Some((oldest, newest)) = spared.first().zip(spared.last()).filter(|_| save.follows) {
+            let parts = spared.len();
+            tracing::warn!(
+                parts,
+                oldest,
+                newest,
+                "single backups, and parts that an earlier release wrote, are kept; to let them expire too, give --keep"
+            );
+        }
         let last = writer.parts().last().map(|part| part.last);
         let snapshot = last.map(|Mark { zxid, digest, .. }| Position::Snapshot { zxid, digest });
         let position = writer.last_txn().map(Position::Txn).or(snapshot).filter(|_| catches_up);
@@ -115,7 +126,7 @@ impl<'s> Recorder<'s> {
             began: Instant::now(),
             expired_at: Instant::now(),
             checked_at: Instant::now(),
-            spared: BTreeSet::new(),
+            spared,
             mismatches: 0,
             failure: None,
             first_failure: None,
@@ -501,7 +512,8 @@ impl<'s> Recorder<'s> {
     /// Removes one old snapshot at most, because transactions wait meanwhile.
     fn thin_out(&mut self) {
         let archive = self.writer.archive();
-        let Some(leading) = thinning::next(archive.parts(), self.save.keep, &self.spared).filter(|_| self.save.follows)
+        let Some(leading) =
+            thinning::next(archive.parts(), self.save.retention(), &self.spared).filter(|_| self.save.follows)
         else {
             return;
         };
@@ -529,13 +541,13 @@ impl<'s> Recorder<'s> {
 }
 
 fn expire_every(save: &Save) -> Duration {
-    save.keep
+    save.retention()
         .map_or(EXPIRE_EVERY, |keep| keep.clamp(COMMIT_EVERY, EXPIRE_EVERY))
 }
 
 /// Returns the oldest time that must stay restorable in a backup that ends at `end_ms`.
 fn keep_from(save: &Save, end_ms: i64) -> i64 {
-    save.keep.map_or(i64::MIN, |keep| before(end_ms, keep))
+    save.retention().map_or(i64::MIN, |keep| before(end_ms, keep))
 }
 
 fn before(time_ms: i64, duration: Duration) -> i64 {

@@ -14,7 +14,7 @@ use zebu_proto::{AclList, Epoch, SessionId, Value, WallMillis, Xid, Zxid};
 use zebu_tree::{Settings, Tree};
 
 use super::objects::Objects;
-use super::{Archive, Depth, LastTxn, Mark, Target, Writer};
+use super::{Archive, Depth, LastTxn, Mandate, Mark, Target, Writer};
 use crate::past::{Loaded, Moment, PastError, Reader, Reporter};
 use crate::verify::{self, Findings};
 
@@ -34,11 +34,19 @@ struct Script {
 
 impl Script {
     fn in_folder(dir: &Path) -> Self {
-        Self::with_writer(Writer::open(&Target::Folder(dir.into()), i64::MIN).unwrap())
+        Self::with_writer(Writer::open(&Target::Folder(dir.into()), Mandate::default(), i64::MIN).unwrap())
     }
 
     fn in_bucket(objects: Arc<dyn Objects>, keep_ms: i64) -> Self {
-        Self::with_writer(Writer::with_objects(&Target::parse("s3://b/zk").unwrap(), objects, keep_ms).unwrap())
+        Self::with_writer(
+            Writer::with_objects(
+                &Target::parse("s3://b/zk").unwrap(),
+                objects,
+                Mandate::default(),
+                keep_ms,
+            )
+            .unwrap(),
+        )
     }
 
     fn with_writer(writer: Writer) -> Self {

@@ -10,7 +10,7 @@ use crate::common::exit_codes::Failure;
 use crate::common::json::escaped;
 use crate::common::options::progress;
 use crate::common::size::size;
-use crate::common::source::warn_about;
+use crate::common::source::{note, warn_about};
 use crate::common::store::StoreAccess;
 use crate::common::text::visible_text;
 
@@ -78,6 +78,9 @@ impl Options {
         let Findings {
             spans, sound, damage, ..
         } = findings;
+        for warning in archive.unlisted_parts().map_err(unreadable)? {
+            note(format_args!("warning: {warning}"));
+        }
         let rows = rows(&spans);
         if self.json {
             let of = |kind| Vec::from_iter(rows.iter().filter(|row| row.kind == kind).map(Row::json));

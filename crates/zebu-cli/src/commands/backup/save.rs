@@ -21,8 +21,6 @@ use crate::common::options::{Defines, unbounded_duration, unless_json};
 use crate::common::size::size;
 use crate::common::store::StoreWriting;
 
-const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
-
 /// Take a consistent copy of an ensemble or a standalone server.
 ///
 /// To copy an ensemble, the command connects to the members as an observer, on the ports that the members use to
@@ -43,8 +41,8 @@ pub(crate) struct Options {
     /// Ctrl-C.
     #[arg(long)]
     follow: bool,
-    /// How far into the past you want to be able to restore. Older data is deleted from the backup [default: 7d with
-    /// --follow, otherwise forever].
+    /// How far into the past you want to be able to restore. All older backups in the target are deleted [default:
+    /// single backups stay forever, and --follow deletes its own data after 7d].
     #[arg(long, value_name = "DURATION", value_parser = period)]
     keep: Option<Duration>,
     /// How often to store a new snapshot while the data changes.
@@ -83,7 +81,7 @@ impl Options {
             config: Arc::new(config),
             target: target(&self.to, self.store.options())?,
             follows: self.follow,
-            keep: self.keep.or(self.follow.then_some(KEEP_WHILE_FOLLOWING)),
+            keep: self.keep,
             snapshot_every: self.snapshot_every,
             has_moved: self.moved,
             stop: Arc::default(),

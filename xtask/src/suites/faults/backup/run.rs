@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::ops::RangeInclusive;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::Ordering::Relaxed;
@@ -250,6 +251,8 @@ impl<'r> Run<'r> {
                 .map(|(name, value)| format!("-D{name}={value}")),
         );
         command.current_dir(self.ensemble.members()[0].folder());
+        // The kernel wakes a paused process whenever another one ends in their group and that group is orphaned.
+        command.process_group(0);
         Process::spawn(name, &mut command, &self.dir.join(format!("{name}.log")))
     }
 
