@@ -70,9 +70,10 @@ value() {
 }
 
 # Creates the log file $1 for a server with the configuration $2. A file that may get audit lines is closed to other users.
-create_log() (
-  if grep -qs 'audit\.enable' "$2" - <<<"$KAFKA_OPTS $JAVA_OPTS $SERVER_JVMFLAGS $JVMFLAGS"; then
-    umask o=
+create_log() {
+  true >>"$1" || return
+  if [ -f "$1" ] && grep -qs 'audit\.enable' "$2" - <<<"$KAFKA_OPTS $JAVA_OPTS $SERVER_JVMFLAGS $JVMFLAGS"; then
+    # Only the owner can change the mode, and has then chosen it.
+    chmod o= "$1" 2>/dev/null || true
   fi
-  true >>"$1"
-)
+}

@@ -124,6 +124,15 @@ unsafe fn discard(block: *mut u8, size: usize) {
     unsafe { libc::madvise(block.wrapping_add(skipped).cast(), length, libc::MADV_DONTNEED) };
 }
 
+/// Returns the result of an allocation, unless it has failed and that ends the command.
+#[inline(always)]
+fn granted(block: *mut u8) -> *mut u8 {
+    if block.is_null() {
+        crate::common::memory::exhausted();
+    }
+    block
+}
+
 struct Allocator;
 
 // SAFETY: every block is made and freed by a forwarded call. `is_limited` never changes, so a block always returns to the
@@ -131,18 +140,18 @@ struct Allocator;
 unsafe impl GlobalAlloc for Allocator {
     #[inline(always)]
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match is_limited() {
+        granted(match is_limited() {
             true => unsafe { System.alloc(layout) },
             false => unsafe { MiMalloc.alloc(layout) },
-        }
+        })
     }
 
     #[inline(always)]
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        match is_limited() {
+        granted(match is_limited() {
             true => unsafe { System.alloc_zeroed(layout) },
             false => unsafe { MiMalloc.alloc_zeroed(layout) },
-        }
+        })
     }
 
     #[inline(always)]
@@ -170,10 +179,10 @@ unsafe impl GlobalAlloc for Allocator {
                 return moved;
             }
         }
-        match is_limited() {
+        granted(match is_limited() {
             true => unsafe { System.realloc(block, layout, size) },
             false => unsafe { MiMalloc.realloc(block, layout, size) },
-        }
+        })
     }
 }
 

@@ -11,12 +11,13 @@ use std::sync::LazyLock;
 
 use clap::error::ErrorKind;
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use zebu_client::{Servers, ServersError, acl};
 
 use commands::{
     activity, backup, bench, check_config, doctor, ensemble, enter, health, inspect, manual, nodes, past, pod, purge,
     repair, scripting, serve, shell, status, word,
 };
-use common::{arguments, exit_codes, help, json, text};
+use common::{arguments, exit_codes, help, json, memory, text};
 
 /// What `--version` prints after the program's name. Scripts read the first line.
 static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
@@ -112,7 +113,13 @@ fn refuse(error: &clap::Error) -> ExitCode {
         .map(|text| clap::Error::raw(ErrorKind::InvalidSubcommand, text));
     let error = misplaced.as_ref().unwrap_or(error);
     // The parser repeats a word that it cannot place.
-    let shown = zebu_proto::without_password(&error.to_string());
+    let is_secret =
+        |word: &String| acl::has_secret(word) || word.contains(':') && Servers::parse(word) == Err(ServersError::Url);
+    let secrets = words
+        .iter()
+        .map(|word| word.to_string_lossy().into_owned())
+        .filter(is_secret);
+    let shown = secrets.fold(error.to_string(), |text, word| text.replace(&word, "..."));
     let hidden =
         (shown != error.to_string()).then(|| clap::Error::raw(error.kind(), shown.trim_start_matches("error: ")));
     let error = hidden.as_ref().filter(|_| error.use_stderr()).unwrap_or(error);
@@ -132,6 +139,10 @@ fn refuse(error: &clap::Error) -> ExitCode {
 fn run(command: Command) -> ExitCode {
     if !matches!(command, Command::Serve(_)) {
         allocator::allow_huge_pages();
+        memory::refuse_when_exhausted();
+    }
+    if matches!(command, Command::Shell(_) | Command::Past(_) | Command::Inspect(_)) {
+        memory::watch_control_group();
     }
     match command {
         Command::Serve(command) => command.run(),

@@ -44,7 +44,7 @@ const OTHERS: [(&str, &Codes); 3] = [
         &[
             (
                 0,
-                "all commands succeeded (after `quit` or with `--zkcli`, only the last command counts)",
+                "all commands succeeded (with `--zkcli`, only the last command counts)",
             ),
             (1, "a command failed, or no server can be reached"),
             INVALID_ARGUMENTS,

@@ -111,7 +111,9 @@ pub fn has_secret(text: &str) -> bool {
         .any(|(scheme, rest)| {
             let id = match rest.rsplit_once(':') {
                 Some((id, perms)) if perms.chars().all(|letter| "cdrwa".contains(letter)) => id,
-                _ => rest,
+                Some(_) => rest,
+                // An address has this form too.
+                None => return scheme == "auth",
             };
             scheme.chars().all(char::is_alphanumeric) && Id::new(scheme, id).without_secret() != id
         })

@@ -1,8 +1,8 @@
 //! Answers requests from a tree in memory, so that code written for a server also reads backups.
 
-use zebu_proto::client::Request;
+use zebu_proto::client::{Request, kind};
 use zebu_proto::jute::Write as _;
-use zebu_proto::{Acl, AclList, ErrorCode, Stat};
+use zebu_proto::{Acl, AclList, ErrorCode, Owner, Stat};
 
 /// A tree that never changes. All methods but [`FrozenTree::stat`] are called only for nodes that exist.
 pub trait FrozenTree: Send + Sync {
@@ -10,6 +10,8 @@ pub trait FrozenTree: Send + Sync {
     fn stat(&self, path: &str) -> Option<Stat>;
     /// Returns a node's data, or `None` if the data is null.
     fn data(&self, path: &str) -> Option<Vec<u8>>;
+    /// Returns a node's kind.
+    fn owner(&self, path: &str) -> Owner;
     /// Returns a node's ACL.
     fn acl(&self, path: &str) -> Vec<Acl>;
     /// Returns the names of a node's children, in any order.
@@ -24,6 +26,11 @@ pub(crate) fn answer(tree: &dyn FrozenTree, request: &Request<'_>) -> Result<Vec
     let mut body = Vec::new();
     match request {
         Request::Exists { path, .. } => find(path)?.encode(&mut body),
+        Request::GetData { path, .. } if let Some(subject) = kind::subject(path) => {
+            let stat = find(subject)?;
+            body.buffer(Some(kind::encode(tree.owner(subject)).as_bytes()));
+            stat.encode(&mut body);
+        }
         Request::GetData { path, .. } => {
             let stat = find(path)?;
             body.buffer(tree.data(path).as_deref());

@@ -66,11 +66,11 @@ impl<'a> NewZnode<'a> {
         }
     }
 
-    /// Creates the missing parents, each in the mode that `mode` returns for its path, and counts them in `created`.
+    /// Creates the missing parents, and counts them in `created`.
     ///
     /// # Errors
     /// As [`NewZnode::acl`], and if the server refuses a parent.
-    pub fn create_parents(&self, mode: impl Fn(&str) -> CreateMode, created: &mut usize) -> Result<(), InheritError> {
+    pub fn create_parents(&self, created: &mut usize) -> Result<(), InheritError> {
         loop {
             let ancestor = self.ancestor()?;
             let Some(first) = ancestor.missing.first() else {
@@ -82,7 +82,9 @@ impl<'a> NewZnode<'a> {
                 None => self.inherited(&ancestor)?,
             };
             let outcome = ancestor.missing.iter().try_for_each(|parent| {
-                let outcome = self.client.create(parent, Some(&[]), acl.clone(), mode(parent), -1);
+                let outcome = self
+                    .client
+                    .create(parent, Some(&[]), acl.clone(), CreateMode::Persistent, -1);
                 outcome.map(|_| *created += 1)
             });
             match outcome {

@@ -58,13 +58,14 @@ impl Id {
     }
 
     /// Returns the name as a log may show it. In `USER:SECRET`, the secret is a password or its hash, and becomes `x`.
-    /// Servers ignore the name of the scheme `auth`, where users often write their login.
+    /// Servers ignore the name of the scheme `auth`, where users often write their login. An unknown scheme may be a user
+    /// whose password follows.
     #[must_use]
     pub fn without_secret(&self) -> Cow<'_, str> {
         match (self.scheme.as_str(), self.id.split_once(':')) {
-            ("auth", _) => "".into(),
-            ("ip" | "x509", _) | (_, None) => self.id.as_str().into(),
-            (_, Some((user, _))) => [user, ":x"].concat().into(),
+            ("ip" | "x509", _) | ("world" | "digest" | "sasl", None) => self.id.as_str().into(),
+            ("world" | "digest" | "sasl", Some((user, _))) => [user, ":x"].concat().into(),
+            _ => "".into(),
         }
     }
 }

@@ -67,7 +67,7 @@ pub use self::server::Server;
 #[doc(hidden)]
 pub use self::{
     base::own_address::{loopback_only, missing_address},
-    base::procfs::free_memory_bytes,
+    base::procfs::{free_in_control_group, free_memory_bytes},
     connection::users::known_logins,
     ops::report::log_threads,
     server::check_data,

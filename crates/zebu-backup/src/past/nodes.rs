@@ -66,6 +66,13 @@ impl FrozenTree for Loaded {
         self.tree.node(path)?.data().as_option().map(<[u8]>::to_vec)
     }
 
+    fn owner(&self, path: &str) -> Owner {
+        let node = self.tree.node(path);
+        node.map_or(Owner::None, |node| {
+            owner(&self.tree, node.stored_stat().ephemeral_owner)
+        })
+    }
+
     fn acl(&self, path: &str) -> Vec<Acl> {
         self.tree.node(path).map_or_else(Vec::new, |node| node.acl().to_vec())
     }

@@ -9,6 +9,7 @@ pub(crate) mod interrupt;
 pub(crate) mod json;
 pub(crate) mod locale;
 pub(crate) mod log;
+pub(crate) mod memory;
 pub(crate) mod new_acl;
 pub(crate) mod options;
 pub(crate) mod path;

@@ -10,7 +10,7 @@ use crate::common::exit_codes::Failure;
 /// The ACL that the user gives to new znodes.
 #[derive(Args)]
 pub(crate) struct AclOption {
-    /// Give this ACL to the znodes that the command creates, such as auth::cdrwa for your login alone [default: the ACL
+    /// Give this ACL to the znodes that the command creates, such as auth::cdrwa,world:anyone:r [default: the ACL
     /// of the nearest existing ancestor; the children of / are open to everybody].
     #[arg(long, value_name = "SCHEME:ID:PERMS[,...]")]
     acl: Option<String>,

@@ -23,8 +23,9 @@ fn relay(listener: &TcpListener, to: SocketAddr, number: usize, interfere: impl 
 }
 
 /// Passes one connection on, and shows each request with its number to `look` first.
-fn relay_each(listener: &TcpListener, to: SocketAddr, mut look: impl FnMut(usize, &mut [u8])) {
+pub(crate) fn relay_each(listener: &TcpListener, to: SocketAddr, mut look: impl FnMut(usize, &mut [u8])) {
     let (mut client, mut server) = (listener.accept().unwrap().0, TcpStream::connect(to).unwrap());
+    client.set_nodelay(true).and(server.set_nodelay(true)).unwrap();
     let (mut replies, mut back) = (server.try_clone().unwrap(), client.try_clone().unwrap());
     thread::spawn(move || io::copy(&mut replies, &mut back).and_then(|_| back.shutdown(Shutdown::Both)));
     let mut pass = || -> io::Result<Vec<u8>> {
@@ -458,7 +459,7 @@ fn write_spares_a_node_that_is_replaced_in_its_last_round_trip() {
     let mut other = session(&server);
     for (command, outcome, data) in [
         ("cp -keep", (0, ""), "ours"),
-        ("cp -overwrite", (0, "NOT written"), "other"),
+        ("cp -overwrite", (1, "NOT written"), "other"),
         ("mv -overwrite", (1, "ephemeral"), "other"),
     ] {
         terminal.ok(&format!("zebu put /a ours && zebu put /a ours && zebu put /b {data}"));
@@ -503,7 +504,7 @@ fn overwrite_spares_a_node_that_has_become_ephemeral_since_the_comparison() {
     other.create("/a", b"");
     other.create("/a/1", &vec![0; 200_000]);
     terminal.ok("zebu put /a/2 old && zebu put /b/2 other");
-    watched(&server, &terminal, "cp -overwrite /a /b", (0, "NOT written"), |frame| {
+    watched(&server, &terminal, "cp -overwrite /a /b", (1, "NOT written"), |frame| {
         if frame.len() > 200_000 && has(frame, "/b/1") {
             other.ask(&Op::delete("/b/2", -1));
             other.create_as("/b/2", b"live", Mode::Ephemeral);

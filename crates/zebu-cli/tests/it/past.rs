@@ -130,13 +130,19 @@ fn subtree_returns_with_acls_and_counters_and_existing_nodes_need_overwrite() {
     client.create_as("/a/q/taken", b"new", Mode::Ephemeral);
 
     let read = || tree::read(scene.server.address()).unwrap();
-    scene.says(&restore, 0, "keep    /a/q/changed");
+    let before = read();
+    scene.says(&restore, 1, "/a/q, /a/q/changed. Nothing was changed");
+    scene.says(&format!("{restore} --overwrite"), 1, "are ephemeral now");
+    assert!(read().keys().eq(before.keys()));
+    scene.says(&format!("{restore} --keep"), 0, "keep    /a/q/changed");
     assert_eq!(read()["/a/q/changed"].data.as_deref().unwrap(), b"new");
+    assert_eq!(read()["/a/q/taken"].data.as_deref().unwrap(), b"new");
+    client.must(&Op::delete("/a/q/taken", -1)).unwrap();
     scene.run(&format!("{restore} --overwrite"), 0);
     let nodes = read();
     assert_eq!(nodes["/a/q/changed"].data.as_deref().unwrap(), b"\xff\0");
     assert_eq!(nodes["/a/q/n-0000000007"].acl, acl);
-    for path in ["/a", "/a/q/taken", "/a/q/newer"] {
+    for path in ["/a", "/a/q/newer"] {
         assert_eq!(nodes[path].data.as_deref().unwrap(), b"new", "{path}");
     }
     assert!(!nodes.contains_key("/a/q/lock") && !nodes.contains_key("/a/beside"));
@@ -291,7 +297,7 @@ fn restored_parent_without_children_gives_out_no_number_again() {
     // First the parent is missing; then the application has created it again.
     for (meanwhile, next) in [("true", 50), ("zebu shell -s $S create /app/numbers new", 51)] {
         scene.run(
-            &format!("{meanwhile} && zebu restore --from data --zxid {zxid} --path /app -s $S"),
+            &format!("{meanwhile} && zebu restore --keep --from data --zxid {zxid} --path /app -s $S"),
             0,
         );
         scene.says(
@@ -317,7 +323,7 @@ fn restore_ends_with_what_is_not_as_it_was() {
         .zxid;
     client.must(&Op::set("/app/changed", "new", -1)).unwrap();
     client.must(&Op::delete("/app/lost", -1)).unwrap();
-    let restore = format!("zebu restore --from data --zxid {zxid} --path /app -s $S");
+    let restore = format!("zebu restore --keep --from data --zxid {zxid} --path /app -s $S");
     let text = scene.run(&restore, 0);
     let lines: Vec<&str> = text.lines().collect();
     let [.., counts, lost, unreadable, kept] = lines[..] else {
@@ -334,7 +340,7 @@ fn restore_ends_with_what_is_not_as_it_was() {
         "{text}"
     );
     assert!(
-        kept.contains(": /app/changed. ") && kept.contains("with --overwrite. First stop"),
+        kept.contains(": /app/changed. ") && kept.contains("with --overwrite instead of --keep. First stop"),
         "{text}"
     );
     let report = scene.json(&restore);

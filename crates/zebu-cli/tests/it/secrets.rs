@@ -25,6 +25,8 @@ const SHELL_LINES: &[&str] = &[
     "setAcl /app auth:ann:Sesame",
     "setAcl /app auth:ann:a,Sesame:cdrwa",
     "setAcl /app auth:ann:open Sesame:cdrwa",
+    "setAcl /app ann:Sesame:cdrwa",
+    "create /data auth:ann:Sesame:cdrwa",
     "setAcl /app sasl:ann:Sesame:cdrwa",
     "setAcl /app auht:ann:Sesame:cdrwa",
     "setAcl /missing digest:ann:Sesame:cdrwa",
@@ -79,6 +81,14 @@ fn password_in_a_login_or_an_acl_reaches_no_message_and_no_log() {
             &terminal,
             &format!("zebu put --acl {acl} /put 1; zebu lock --acl {acl} /lock -- true"),
         );
+    }
+    for slip in [
+        "ls --user ann:Sesame /",
+        "ls --auth-file ann:Sesame /",
+        "put /a 1 auth:ann:Sesame:cdrwa",
+        "drain ann:Sesame@zk1",
+    ] {
+        assert_unmarked(&terminal, &format!("zebu {slip}"));
     }
     terminal.ok("zebu put /last 1");
     let text = log_with(log.path(), "znode=/last", 1);

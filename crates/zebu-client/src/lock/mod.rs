@@ -79,8 +79,6 @@ pub struct Lock {
     label: String,
     /// The ACL of the znodes that this contender creates, if they do not inherit one.
     acl: Option<Vec<Acl>>,
-    /// Missing parents are created as containers, unless their paths are at most this long.
-    chroot_len: usize,
     /// The paths of this contender's node and twin, once known.
     nodes: Option<[String; 2]>,
     /// The watched contender before this one, and the holder at that time.
@@ -89,18 +87,12 @@ pub struct Lock {
 }
 
 impl Lock {
-    /// Opens a session for the lock at `path`, which begins with `chroot`. `label` becomes the data of the contender's node.
+    /// Opens a session for the lock at `path`. `label` becomes the data of the contender's node.
     /// Without `acl`, new znodes [inherit](crate::inherit) one.
     ///
     /// # Errors
     /// If no session can be opened.
-    pub fn open(
-        connector: &Connector,
-        chroot: &str,
-        path: &str,
-        label: &str,
-        acl: Option<&[Acl]>,
-    ) -> Result<Self, ClientError> {
+    pub fn open(connector: &Connector, path: &str, label: &str, acl: Option<&[Acl]>) -> Result<Self, ClientError> {
         let opened = Instant::now();
         let (client, events) = connector.connect_with_bell()?;
         // The form of Curator's names, with a UUID that the session id makes unique.
@@ -114,7 +106,6 @@ impl Lock {
             prefix: format!("{START}{id}-"),
             label: label.to_owned(),
             acl: acl.map(<[Acl]>::to_vec),
-            chroot_len: chroot.len(),
             nodes: None,
             ahead: None,
         })
@@ -221,11 +212,7 @@ impl Lock {
             given: self.acl.as_deref(),
             needed: Perms::READ,
         };
-        let mode_of_parent = |parent: &str| match parent.len() > self.chroot_len {
-            true => CreateMode::Container,
-            false => CreateMode::Persistent,
-        };
-        // The server can delete an empty container at any time, so the parents may have to be created again.
+        // Curator's parents are containers, which the server can delete at any time. Ours stay, because users store values there.
         loop {
             let acl = AclList::new(new.acl()?);
             let ops = Vec::from_iter(paths.iter().map(|path| {
@@ -239,7 +226,7 @@ impl Lock {
                 })
             }));
             match txn_outcome(self.client.write(&Request::Multi(MultiRequest { ops }))) {
-                Err((_, ClientError::Refused(ErrorCode::NoNode))) => new.create_parents(mode_of_parent, &mut 0)?,
+                Err((_, ClientError::Refused(ErrorCode::NoNode))) => new.create_parents(&mut 0)?,
                 result => return result.map_err(|(_, error)| error.into()),
             }
         }

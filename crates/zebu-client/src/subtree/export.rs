@@ -7,7 +7,8 @@
 //! {"end":true}
 //! ```
 //!
-//! Format 1 lacks `version` and `counter`. Programs that know only that format refuse format 2 by its first line.
+//! Format 1 lacks `version` and `counter`. Format 3 adds `container` and `ttl`, and is used only for exports that need
+//! them. A program refuses a format that it does not know by the first line.
 //!
 //! The last line shows that the export is complete, because a pipe does not report that its writer has failed.
 
@@ -25,6 +26,8 @@ use crate::{acl, json};
 pub const HEAD: &str = r#"{"zebuExport":2}"#;
 /// The first line of format 1.
 pub const HEAD_WITHOUT_NUMBERS: &str = r#"{"zebuExport":1}"#;
+/// The first line of format 3.
+pub const HEAD_WITH_KINDS: &str = r#"{"zebuExport":3}"#;
 /// The last line.
 pub const END: &str = r#"{"end":true}"#;
 
@@ -45,6 +48,11 @@ struct Record {
     /// The number of the next sequential child.
     #[serde(default, skip_serializing_if = "is_zero")]
     counter: i32,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    container: bool,
+    /// The time to live, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ttl: Option<i64>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -89,6 +97,11 @@ pub fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
         sequential: node.is_sequential,
         version: node.numbers.version.cast_signed(),
         counter: node.numbers.counter.cast_signed(),
+        container: node.owner == Owner::Container,
+        ttl: match node.owner {
+            Owner::Ttl(ms) => Some(ms),
+            Owner::None | Owner::Session(_) | Owner::Container => None,
+        },
     };
     writeln!(out, "{}", json::escaped(serde_json::to_string(&record)?))
 }
@@ -122,7 +135,13 @@ pub(super) fn node(text: &str) -> Result<(Node, bool), String> {
             (Some(_), Some(_)) => return Err("data and dataBase64 exclude each other".into()),
         },
         path: record.path,
-        owner: Owner::None,
+        owner: match (record.container, record.ttl) {
+            (false, None) => Owner::None,
+            (true, None) => Owner::Container,
+            (false, Some(ms @ 1..=Owner::TTL_MS_MAX)) => Owner::Ttl(ms),
+            (false, Some(_)) => return Err(format!("ttl must be from 1 to {} milliseconds", Owner::TTL_MS_MAX)),
+            (true, Some(_)) => return Err("container and ttl exclude each other".into()),
+        },
         numbers: Numbers {
             counter: record.counter.try_into().map_err(|_| "the counter is negative")?,
             version: record.version.cast_unsigned(),

@@ -109,7 +109,7 @@ impl<R: Read> Lines<R> {
         let first = Deserializer::from_str(&text::decode(&head)).into_iter::<Value>().next();
         match &first.ok_or("it is empty")?.unwrap_or_default()["zebuExport"] {
             Value::Null => return Err(format!("it is not an export, which starts with {HEAD}")),
-            version if version != 1 && version != 2 => {
+            version if !matches!(version.as_u64(), Some(1..=3)) => {
                 return Err(reason(format_args!(
                     "it has format {version}, which needs a newer zebu"
                 )));

@@ -1,6 +1,6 @@
 //! Reads and writes whole subtrees, on every ZooKeeper server.
 //!
-//! A [`Walk`] visits nodes, and [`read`] turns them into [`Node`]s. A [`Plan`] compares nodes with those on a server
+//! A [`Walk`] visits nodes, and a [`Reading`] turns them into [`Node`]s. A [`Plan`] compares nodes with those on a server
 //! and writes the difference. [`relocate`] also deletes the originals, and [`remove`] and [`prune`] only delete.
 //! All continue after a lost connection.
 
@@ -14,22 +14,25 @@ mod guard;
 pub mod import;
 mod plan;
 mod protect;
+mod reading;
 mod relocate;
 mod rise;
 mod sequence;
+pub mod steady;
 mod walk;
 
 use thiserror::Error;
-use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat, path};
+use zebu_proto::{Acl, AclList, ErrorCode, Owner, SessionId, Stat};
 
 use crate::inherit::InheritError;
-use crate::{Client, ClientError, acl, child_path, txn};
+use crate::{ClientError, child_path, txn};
 pub use delete::{Extent, prune, remove, remove_at_once};
 pub use fit::SIZE_PROBE_PATH;
 pub use guard::{Fate, PIN_ADVICE, PROOF};
 pub use plan::{Action, Change, Existing, Plan, Summary};
 pub use protect::set_acls;
-pub use relocate::relocate;
+pub use reading::{Changes, Reading};
+pub use relocate::{Moved, relocate};
 pub use rise::{Number, Numbers, Rise, Way};
 pub use sequence::{is_sequential, sequence_number};
 pub use walk::{Entry, Reads, Walk};
@@ -46,7 +49,7 @@ pub struct Node {
     pub data: Option<Vec<u8>>,
     /// The ACL.
     pub acl: Vec<Acl>,
-    /// The kind of the node. Servers show containers and TTL nodes as persistent nodes; only their files know better.
+    /// The kind of the node. Java servers show containers and TTL nodes as persistent nodes.
     pub owner: Owner,
     /// The sequence counter and the data version.
     pub numbers: Numbers,
@@ -67,19 +70,31 @@ impl Node {
         }
     }
 
-    /// Returns what a copy keeps of a node on a server.
-    pub fn of(path: String, data: Option<Vec<u8>>, acl: Vec<Acl>, stat: &Stat, parent: &Stat) -> Self {
+    /// Returns what a copy keeps of a node on a server. `kind` counts unless the Stat names a session.
+    pub fn of(
+        path: String,
+        data: Option<Vec<u8>>,
+        acl: Vec<Acl>,
+        stat: &Stat,
+        kind: Owner,
+        is_sequential: bool,
+    ) -> Self {
         Self {
-            is_sequential: is_sequential(&path, parent),
+            is_sequential,
             numbers: Numbers::of(stat),
             path,
             data,
             acl,
             owner: match stat.ephemeral_owner {
-                0 => Owner::None,
+                0 => kind,
                 session => Owner::Session(SessionId(session)),
             },
         }
+    }
+
+    /// Returns whether the node is a container or a TTL node, which the server removes by itself.
+    pub const fn expires(&self) -> bool {
+        matches!(self.owner, Owner::Container | Owner::Ttl(_))
     }
 
     /// Returns whether the node belongs to a session.
@@ -157,6 +172,9 @@ pub enum SubtreeError {
     /// A move would take two sequential nodes for one. The first is in the source.
     #[error("{0} was created after {1}, so they may be two znodes with the same number")]
     Twins(String, String),
+    /// The nodes that were read may never have existed together.
+    #[error("another client has changed {0} or its children while the subtree was read")]
+    Unsteady(String),
     /// Another client has interfered with a move.
     #[error("another client has changed {0}, so it was not moved")]
     Changed(String),
@@ -209,44 +227,6 @@ fn advice(error: &ClientError) -> &'static str {
         }
         _ => "",
     }
-}
-
-/// Reads a subtree for a copy, parents first. `acl` replaces the ACL of every node. `/zookeeper` is left out of `/`.
-///
-/// # Errors
-/// If a node cannot be read in full. An incomplete copy must not pass for a complete one.
-pub fn read<'a>(
-    client: &'a Client,
-    root: &'a str,
-    acl: Option<&'a [Acl]>,
-) -> Result<impl Iterator<Item = Result<(Node, Stat), SubtreeError>> + 'a, SubtreeError> {
-    client.catch_up()?;
-    let parent = match client.exists(path::event_parent(root), false) {
-        Err(ClientError::Refused(ErrorCode::NoAuth)) => None,
-        result => result?,
-    };
-    let reads = Reads {
-        data: true,
-        acl: acl.is_none(),
-        ..Reads::default()
-    };
-    let mut parents = vec![parent.unwrap_or_default()];
-    let is_left_out = move |entry: &Entry| root == "/" && is_reserved(&entry.path);
-    let entries = Walk::new(client, root, reads).filter(move |entry| !entry.as_ref().is_ok_and(is_left_out));
-    Ok(entries.map(move |entry| {
-        let entry = entry?;
-        let Some(stat) = entry.stat else {
-            return Err(SubtreeError::Read(entry.path, ClientError::Refused(ErrorCode::NoAuth)));
-        };
-        if entry.acl.iter().any(acl::is_masked) {
-            return Err(SubtreeError::Masked(entry.path));
-        }
-        parents.truncate(entry.depth + 1);
-        parents.push(stat);
-        let acl = acl.map_or(entry.acl, <[Acl]>::to_vec);
-        let node = Node::of(entry.path, entry.data, acl, &stat, &parents[entry.depth]);
-        Ok((node, stat))
-    }))
 }
 
 /// Returns the part of `path` below `root`, without a leading slash, or `None` if `path` is outside of that subtree.

@@ -19,7 +19,9 @@ use zebu_proto::{ErrorCode, Perms, path};
 use super::apply::{Step, Written};
 use super::guard::{Fate, Guard, Original, PIN_ADVICE, Stop, is_kept_pin};
 use super::plan::Item;
-use super::{Action, Existing, Plan, Subtree, SubtreeError, Summary, access, is_reserved, read, relative, txn};
+use super::{
+    Action, Changes, Existing, Plan, Reading, Subtree, SubtreeError, Summary, access, is_reserved, relative, txn,
+};
 use crate::{Client, ClientError};
 
 /// Size of the largest move that is one transaction: half of the default `jute.maxbuffer`.
@@ -28,6 +30,14 @@ const ATOMIC_BYTES_MAX: usize = 512 << 10;
 const LEAF_BYTES_MAX: usize = 1 << 20;
 /// How often a move starts again after another client has changed the source.
 const ATTEMPTS_MAX: u32 = 5;
+
+/// What a move has done.
+pub struct Moved {
+    /// The numbers of znodes.
+    pub summary: Summary,
+    /// See [`Reading::knows_kinds`].
+    pub knows_kinds: bool,
+}
 
 /// Moves the subtree `from` to `to`. `review` may change or reject the plan for the target. `progress` counts nodes as
 /// they are read and moved. `is_stopped` is asked while nodes are read, and between transactions.
@@ -52,7 +62,7 @@ pub fn relocate<E: From<SubtreeError>>(
     review: &dyn Fn(&mut Plan) -> Result<(), E>,
     progress: &dyn Fn(u64),
     is_stopped: &dyn Fn() -> bool,
-) -> Result<Summary, E> {
+) -> Result<Moved, E> {
     if relative(from, to).or(relative(to, from)).is_some() {
         return Err(SubtreeError::Overlap(from.to_owned(), to.to_owned()).into());
     }
@@ -65,7 +75,10 @@ pub fn relocate<E: From<SubtreeError>>(
         attempts += 1;
         let (mut nodes, mut originals) = (Vec::new(), Vec::new());
         let mut guard = Guard::new(client, Some(path::event_parent(from)), true);
-        for read in read(client, from, None)? {
+        // The guard notices the changes that matter to a move.
+        let reading = Reading::begin(client, from, None, Changes::Accepted, &|| go_on(is_stopped))?;
+        let knows_kinds = reading.knows_kinds();
+        for read in reading {
             go_on(is_stopped)?;
             let (node, stat) = read?;
             let (path, keeps_counter) = (node.path.clone(), node.numbers.counter > 0);
@@ -100,7 +113,12 @@ pub fn relocate<E: From<SubtreeError>>(
                 disturbed = job.guard.disturbed
             }
             Err(error) => return Err(job.explain(error).into()),
-            Ok(()) => return Ok(job.plan.summary()),
+            Ok(()) => {
+                return Ok(Moved {
+                    summary: job.plan.summary(),
+                    knows_kinds,
+                });
+            }
         }
     }
 }

@@ -302,6 +302,8 @@ impl Item {
         };
         let counter = found.counter.saturating_add(self.new_children);
         let wanted_counter = match wanted.counter {
+            // The server keeps an empty container only until its counter moves.
+            _ if self.node.owner == Owner::Container && counter == 0 => 0,
             0 => counter.saturating_add(steps).min(COUNTER_MAX),
             known => known,
         };

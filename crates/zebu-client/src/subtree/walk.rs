@@ -1,14 +1,16 @@
 //! Visits the nodes of a subtree.
 
-use zebu_proto::client::{Request, response};
-use zebu_proto::{Acl, ErrorCode, Stat};
+use std::borrow::Cow;
+
+use zebu_proto::client::{Request, kind, response};
+use zebu_proto::{Acl, ErrorCode, Owner, Stat};
 
 use super::SubtreeError;
 use crate::client::bulk::Answer;
 use crate::{Client, ClientError, child_path};
 
 /// How many of the next nodes are read together. Each may have a megabyte of data.
-const AHEAD: usize = 256;
+pub(super) const AHEAD: usize = 256;
 
 /// What a walk reads, besides the children and the Stat of each node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,6 +19,8 @@ pub struct Reads {
     pub data: bool,
     /// Whether to read the ACL.
     pub acl: bool,
+    /// Whether to ask for the kind. A walk stops asking if the server does not show that of the root.
+    pub kind: bool,
     /// Whether to watch each list of children.
     pub watch: bool,
     /// How many levels below the root to visit. `None` means all.
@@ -40,6 +44,8 @@ pub struct Entry {
     pub data: Option<Vec<u8>>,
     /// The ACL, if requested.
     pub acl: Vec<Acl>,
+    /// The kind, if requested and shown. The Stat shows whether the node is ephemeral.
+    pub kind: Option<Owner>,
 }
 
 /// Yields a node, and then the subtree of each child in the order of their names. Nodes that are deleted during the
@@ -71,13 +77,17 @@ impl<'a> Walk<'a> {
         let mut requests = Vec::new();
         for slot in &next {
             if let Slot::Unread { path, .. } = slot {
-                let path = || path.into();
+                let path = || Cow::from(path);
                 requests.push(Request::GetChildren2 { path: path(), watch });
                 requests.extend(data.then(|| Request::GetData {
                     path: path(),
                     watch: false,
                 }));
                 requests.extend(acl.then(|| Request::GetAcl { path: path() }));
+                requests.extend(self.reads.kind.then(|| Request::GetData {
+                    path: kind::question(&path()).into(),
+                    watch: false,
+                }));
             }
         }
         let mut answers = self.client.call_all(&requests)?.into_iter();
@@ -92,7 +102,9 @@ impl<'a> Walk<'a> {
                 is_last,
                 ..Entry::default()
             };
-            match fill(&mut entry, self.reads, &mut answers) {
+            let filled = fill(&mut entry, self.reads, &mut answers);
+            self.reads.kind &= depth > 0 || entry.kind.is_some();
+            match filled {
                 Ok(()) => self.push(entry),
                 Err(ClientError::Refused(ErrorCode::NoAuth)) if depth > 0 => self.push(entry),
                 Err(ClientError::Refused(ErrorCode::NoNode)) if depth > 0 => {}
@@ -117,7 +129,7 @@ impl<'a> Walk<'a> {
 
 /// Decodes the answers for one node. Consumes all of them, even if one is a refusal.
 fn fill(entry: &mut Entry, reads: Reads, answers: &mut impl Iterator<Item = Answer>) -> Result<(), ClientError> {
-    let [children, data, acl] = [true, reads.data, reads.acl].map(|is_requested| {
+    let [children, data, acl, kind] = [true, reads.data, reads.acl, reads.kind].map(|is_requested| {
         let answer = if is_requested { answers.next() } else { None };
         answer.transpose().map_err(ClientError::Refused)
     });
@@ -127,6 +139,9 @@ fn fill(entry: &mut Entry, reads: Reads, answers: &mut impl Iterator<Item = Answ
     }
     if let Some(body) = acl? {
         entry.acl = response::acl(&body)?.0;
+    }
+    if let Ok(Some(body)) = kind {
+        entry.kind = kind::decode(&response::data(&body)?.0.unwrap_or_default());
     }
     // A child without a name would be the root again, and the walk would never end.
     children.retain(|name| !name.is_empty());

@@ -19,7 +19,7 @@ const NO_DEFAULT: &str = "–";
 const IMPLIED_DEFAULTS: [(&str, &str); 8] = [
     ("clientPortListenBacklog", "1024"),
     ("console.history", "superuser"),
-    ("console.nodes", "all"),
+    ("console.nodes", "known"),
     ("holdClientsMs", "3000"),
     ("metricsProvider.httpHost", "0.0.0.0"),
     ("metricsProvider.httpPort", "7000"),

@@ -9,7 +9,7 @@ use core::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use zebu_proto::client::{
     AddWatchMode, EventType, LostWatch, LostWatches, LostWatchesPosition, MultiHeader, ReadRequest, ReplyHeader,
-    Request, WatcherType,
+    Request, WatcherType, kind,
 };
 use zebu_proto::jute::{DecodeError, Write};
 use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid};
@@ -308,6 +308,18 @@ impl Replica {
             Request::Ping => out.reply(ReplyHeader { xid: Xid::PING, ..ok }, |_| {}),
             Request::GetData { path, .. } | Request::Exists { path, .. } if self.announces(path) => {
                 out.reply(ok, |out| self.announce(reader.conn, request.op(), path, out));
+            }
+            Request::GetData { path, .. } if let Some(subject) = kind::subject(path) => {
+                let node = self.readable(reader, subject)?;
+                let owner = self
+                    .tree
+                    .settings()
+                    .owner_rules
+                    .owner(node.stored_stat().ephemeral_owner);
+                out.reply(ok, |out| {
+                    out.buffer(Some(kind::encode(owner).as_bytes()));
+                    node.stat().encode(out);
+                });
             }
             Request::GetData { path, watch } => {
                 self.note_get(reader.conn, path);

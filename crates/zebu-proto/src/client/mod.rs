@@ -13,6 +13,7 @@ mod event;
 mod frame;
 mod head;
 pub mod keeper;
+pub mod kind;
 mod lost_watches;
 mod multi;
 pub mod raise;

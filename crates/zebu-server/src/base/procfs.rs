@@ -99,8 +99,16 @@ pub fn free_memory_bytes() -> Option<u64> {
     let left = |limit: Option<u64>, used: Option<u64>| Some(limit?.saturating_sub(used?));
     let (limits, status) = (read("/proc/self/limits"), read("/proc/self/status"));
     let addresses = left(number(&limits, "Max address space"), kilobytes(&status, "VmSize:"));
-    let group = left(control_group_bytes(), anonymous_bytes());
-    [available_bytes(), group, addresses].into_iter().flatten().min()
+    [available_bytes(), free_in_control_group(), addresses]
+        .into_iter()
+        .flatten()
+        .min()
+}
+
+/// Returns how much more memory the control groups of this process allow it, or `None` if they have no limit.
+#[must_use]
+pub fn free_in_control_group() -> Option<u64> {
+    Some(control_group_bytes()?.saturating_sub(anonymous_bytes()?))
 }
 
 /// Returns the resident memory of this process.

@@ -53,7 +53,7 @@ pub(crate) enum Closed {
     NotLocal,
     #[error(
         "Visitors from other machines see znodes only after they have proved who they are (console.nodes=known). Log in as a \
-         known user (digest.checkPasswords) or as the superuser, or use a client certificate. Or open the console as localhost \
+         known user (digest.checkPasswords) or as the superuser, or with a client certificate (admin.needClientAuth). Or open the console as localhost \
          on the server's machine, for example through ssh -L. The published port of a container counts as another machine. \
          To show znodes to everybody who reaches this port, set console.nodes=all, or ZOO_CFG_console_nodes=all for a container."
     )]

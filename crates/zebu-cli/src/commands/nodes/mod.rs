@@ -94,6 +94,8 @@ impl Options {
 enum Fault {
     /// A request for the node with this path, as the user knows it, has failed. The last field is advice.
     Node(String, ClientError, String),
+    /// The new node with this path has no ACL, for this reason.
+    NewAcl(String, String),
     Other(Failure),
     Output(io::Error),
 }
@@ -160,6 +162,9 @@ impl Fault {
     fn report(self) -> ExitCode {
         let (path, error, advice) = match self {
             Self::Node(path, error, advice) => (path, error, advice),
+            Self::NewAcl(path, why) => {
+                return fail_at(&path, Some(ErrorCode::NoAuth), &format!("cannot create {path}: {why}"));
+            }
             Self::Other(failure) => return exit_codes::fail(failure.code, failure.text),
             Self::Output(error) if error.kind() == io::ErrorKind::BrokenPipe => return ExitCode::SUCCESS,
             Self::Output(error) => return exit_codes::fail(1, format_args!("cannot write the output: {error}")),
@@ -171,15 +176,22 @@ impl Fault {
             Some(ErrorCode::BadVersion) => format!("{path} has another version, which get --json shows{advice}"),
             Some(ErrorCode::NoChildrenForEphemerals) => format!("{path} would be below an ephemeral znode{advice}"),
             Some(ErrorCode::NoAuth) => format!("no permission for {path}; --auth-file and --user log in{advice}"),
+            Some(ErrorCode::InvalidAcl) => format!(
+                "{path}: the server does not know a scheme or an id of the ACL, and auth::PERMS needs a login{advice}"
+            ),
             _ => format!("{path}: {error}{advice}"),
         };
-        if !json::is_requested() {
-            return exit_codes::fail(1, message);
-        }
-        let code = error.code().map(|code| format!("{code:?}"));
-        json::print_error(&json!({ "code": code, "path": path, "message": message }));
-        ExitCode::FAILURE
+        fail_at(&path, error.code(), &message)
     }
+}
+
+fn fail_at(path: &str, code: Option<ErrorCode>, message: &str) -> ExitCode {
+    if !json::is_requested() {
+        return exit_codes::fail(1, message);
+    }
+    let code = code.map(|code| format!("{code:?}"));
+    json::print_error(&json!({ "code": code, "path": path, "message": message }));
+    ExitCode::FAILURE
 }
 
 #[cfg(test)]

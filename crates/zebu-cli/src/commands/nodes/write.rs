@@ -69,8 +69,7 @@ impl Put {
             self.check_acl(&znode)?;
             self.write(&znode, &value, &mut parents).map_err(|error| {
                 let InheritError::Client(error) = error else {
-                    let refusal = ClientError::Refused(ErrorCode::NoAuth);
-                    return Fault::at(&self.path, refusal).advised(&new_acl::explain(&error));
+                    return Fault::NewAcl(self.path.to_string(), new_acl::explain(&error));
                 };
                 let limit = format!(
                     "the server's jute.maxbuffer may be too small for {}",
@@ -126,7 +125,7 @@ impl Put {
 
     /// Returns the new version, or `None` if the node was created. Counts the `parents` that it creates.
     fn write(&self, znode: &NewZnode<'_>, value: &[u8], parents: &mut usize) -> Result<Option<i32>, InheritError> {
-        let (client, path, mode) = (znode.client, znode.path, CreateMode::Persistent);
+        let (client, path) = (znode.client, znode.path);
         let mut conflict = ErrorCode::NoNode;
         for _ in 0..ATTEMPTS_MAX {
             if !self.new {
@@ -136,9 +135,9 @@ impl Put {
                 }
             }
             // Try the node before creating its parents. If the server refuses the value, nothing has been created.
-            match client.create(path, Some(value), znode.acl()?, mode, -1) {
+            match client.create(path, Some(value), znode.acl()?, CreateMode::Persistent, -1) {
                 Ok(_) => return Ok(None),
-                Err(ClientError::Refused(ErrorCode::NoNode)) => znode.create_parents(|_| mode, parents)?,
+                Err(ClientError::Refused(ErrorCode::NoNode)) => znode.create_parents(parents)?,
                 Err(ClientError::Refused(code @ ErrorCode::NodeExists)) if !self.new => conflict = code,
                 Err(error) => return Err(error.into()),
             }

@@ -50,6 +50,7 @@ const RELEASE_PATIENCE: Duration = Duration::from_secs(3);
 /// Run a command while holding a lock.
 ///
 /// Java programs can share the lock: use the class InterProcessMutex of the Apache Curator library, with the same path.
+/// Curator and kazoo must be able to read the znodes of other contenders, so --acl should include them, or world:anyone:r.
 ///
 /// Your command gets a number, called a fencing token, in the variable ZEBU_FENCING_TOKEN. This number increases with
 /// each new holder of the lock, so other systems can use it to reject an earlier holder.
@@ -196,7 +197,7 @@ fn compete(
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     let label = format!("{}@{}", std::process::id(), host.trim());
     let open = || {
-        let lock = lock::Lock::open(connector, chroot.as_str(), path, &label, acl)?;
+        let lock = lock::Lock::open(connector, path, &label, acl)?;
         report(News::Session(lock.client().clone())).map(|()| lock)
     };
     let mut lock = open()?;

@@ -16,10 +16,11 @@ use super::script::Script;
 use super::sink::{Format, Sink};
 use super::{events, output, report, zk_cli};
 use crate::common::locale;
+use crate::common::size::size;
 
 /// Runs every line, even if an earlier one failed. The exit code is 1 if any line failed.
 ///
-/// With `Format::ZkCli` or after `quit`, only the last command determines the exit code, as in zkCli. Scripts written
+/// With `Format::ZkCli`, only the last command determines the exit code, as in zkCli. Scripts written
 /// for zkCli rely on earlier failures being ignored. For example, a script may try to create a node that already exists
 /// and still expect exit code 0.
 ///
@@ -31,14 +32,20 @@ pub(super) fn run(
     format: Format,
     lines: &mut dyn BufRead,
 ) -> Result<ExitCode, ShellError> {
+    // Quoting or Base64 makes a value longer, but at most twice as long.
+    let bytes_max = settings.frame_bytes_max.saturating_mul(2);
+    let mut lines = BufReader::new(ShortLines {
+        input: lines,
+        bytes_max,
+        bytes: 0,
+    });
     let mut context = Context::open(settings, servers, announce(format))?;
     let mut out = output(format);
     let mut sink = Sink::new(format, TimeZone::system(), &mut *out);
     let mut last_code = 0;
     let mut has_failed = false;
-    let mut has_quit = false;
     let lines = Typed {
-        input: decoded(lines).map_err(ShellError::Input)?,
+        input: decoded(&mut lines).map_err(ShellError::Input)?,
         line: VecDeque::new(),
     };
     let mut script = Script::new(BufReader::new(lines), format.surplus());
@@ -46,10 +53,7 @@ pub(super) fn run(
         match context.run_line(&line, &mut sink) {
             Ok(Flow::Go) if line.trim_ascii().is_empty() => {}
             Ok(Flow::Go) => last_code = 0,
-            Ok(Flow::Quit) => {
-                has_quit = true;
-                break;
-            }
+            Ok(Flow::Quit) => break,
             // Like zkCli, run the remaining commands even if the reader has closed the pipe, as in `zkCli.sh <
             // commands.txt | head`. A script that stopped there would be half done, with exit code 0.
             Err(error) if error.is_broken_pipe() => last_code = 0,
@@ -62,12 +66,33 @@ pub(super) fn run(
         }
     }
     zk_cli::leave(&mut context, format);
-    let counts_last_only = has_quit || format == Format::ZkCli;
-    Ok(ExitCode::from(if counts_last_only {
-        last_code
-    } else {
-        has_failed.into()
+    Ok(ExitCode::from(match format {
+        Format::ZkCli => last_code,
+        Format::Text | Format::Json => has_failed.into(),
     }))
+}
+
+/// Refuses a line that is too long to be a command, before it fills the memory.
+struct ShortLines<R> {
+    input: R,
+    bytes_max: usize,
+    /// The length of the current line so far.
+    bytes: usize,
+}
+
+impl<R: Read> Read for ShortLines<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let count = self.input.read(buffer)?;
+        let last = buffer[..count].iter().rposition(|byte| b"\r\n".contains(byte));
+        self.bytes = last.map_or(self.bytes + count, |at| count - at);
+        match self.bytes > self.bytes_max {
+            true => Err(io::Error::other(format!(
+                "a line is longer than {}; is this a file of commands?",
+                size(self.bytes_max as u64)
+            ))),
+            false => Ok(count),
+        }
+    }
 }
 
 /// Converts a file of commands that has a byte-order mark, is in UTF-16, or ends its lines with CR alone. Other input

@@ -142,6 +142,8 @@ pub(crate) enum TransferError {
         "Node already exists: {0}; another client has written it meanwhile, and it is kept. The other nodes were copied as far as possible"
     )]
     Overtaken(String),
+    #[error("{0} is ephemeral now, or lies below such a znode. The other nodes were copied as far as possible")]
+    Blocked(String),
     #[error("Node already exists, and cannot be read for a comparison: {0}")]
     Unreadable(String),
     #[error("{0}; nothing was changed")]
@@ -188,6 +190,9 @@ impl TransferError {
             Self::Subtree(SubtreeError::Masked(_)) => {
                 "addauth or --auth-file presents credentials; cp and export take another ACL with -acl"
             }
+            Self::Subtree(SubtreeError::Unsteady(_)) => {
+                "the result could mix values that never existed together. Stop the writers, or export one moment from a backup or a data directory with zebu shell --from, or accept such a result with -mixed"
+            }
             Self::Subtree(SubtreeError::Inherit(..)) => {
                 "nothing was changed; addauth or --auth-file presents credentials. Or create the parents first; cp and import also take an ACL with -acl"
             }
@@ -212,7 +217,7 @@ impl TransferError {
                 "nothing was changed; stop the clients that write there, and try again"
             }
             Self::Overtaken(_) => return Some(format!("-overwrite replaces data and ACLs. {PRICE}")),
-            Self::Subtree(_) | Self::TooDeep(_) | Self::Import(..) | Self::Export(..) => {
+            Self::Subtree(_) | Self::Blocked(_) | Self::TooDeep(_) | Self::Import(..) | Self::Export(..) => {
                 return None;
             }
         };

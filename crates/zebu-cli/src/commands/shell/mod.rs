@@ -86,8 +86,7 @@ use words::Word;
   zebu shell help                               # list the commands
   zebu shell help create                        # explain one command
 
-The exit code is 0 if all commands succeeded, 2 if an option is invalid, and otherwise 1. However, if
-your script ends with `quit`, the exit code depends only on the last command before `quit`. Error messages go to
+The exit code is 0 if all commands succeeded, 2 if an option is invalid, and otherwise 1. Error messages go to
 standard error, everything else to standard output.
 
 Write the shell's own options before the command. An option after the command, such as -s, belongs to that command.

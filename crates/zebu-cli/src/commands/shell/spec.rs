@@ -150,6 +150,10 @@ const KEEP: OptionSpec = flag(
     "if a znode already exists at the target, keep its data and its ACL. Create only the missing znodes",
 );
 const ACL: OptionSpec = valued("acl", "acl", "give all znodes this ACL instead of their own");
+const MIXED: OptionSpec = flag(
+    "mixed",
+    "go on if other clients change the subtree meanwhile. The result may mix values from different moments",
+);
 const COUNTERS: OptionSpec = valued(
     "counters",
     "how",
@@ -217,6 +221,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
             KEEP,
             ACL,
             COUNTERS,
+            MIXED,
             flag("r", "has no effect, because descendants are always copied"),
         ],
         arguments: &[required("path"), required("target")],
@@ -310,10 +315,11 @@ pub(crate) const COMMANDS: &[Spec] = &[
                  ClickHouse Keeper (ClickHouse's replacement for ZooKeeper), because zebu can only estimate that \
                  server's counters",
             ),
+            MIXED,
         ],
         arguments: &[required("path"), optional("file")],
-        about: "write a subtree to standard output or a new file, including its data, ACLs, sequence counters and \
-                versions",
+        about: "write a subtree to standard output or a new file, including its data, ACLs, kinds, sequence counters \
+                and versions",
         examples: &["export /app", "export /app app.jsonl"],
     },
     Spec {

@@ -9,7 +9,8 @@ use indicatif::ProgressBar;
 use serde_json::json;
 use zebu_client::Client;
 use zebu_client::subtree::{
-    self, Action, Change, Existing, Node, Numbers, Plan, Subtree, SubtreeError, Summary, cautions, export,
+    self, Action, Change, Existing, Moved, Node, Numbers, Plan, Reading, Subtree, SubtreeError, Summary, cautions,
+    export,
 };
 
 use super::command::trees::{Route, Transfer};
@@ -24,6 +25,16 @@ use crate::common::path::{Chroot, NodePath};
 use crate::common::rises::{self, Counters};
 use crate::common::source::note;
 
+const KINDS_UNSEEN: &str =
+    "the kinds of znodes cannot be seen on this server, so containers and TTL znodes become ordinary ones";
+
+/// What an export has found.
+struct Exported {
+    written: u64,
+    ephemeral: u64,
+    knows_kinds: bool,
+}
+
 /// One transfer, with what it needs of the shell.
 pub(super) struct Job<'a> {
     pub(super) client: &'a Client,
@@ -35,19 +46,26 @@ pub(super) struct Job<'a> {
 
 impl Job<'_> {
     pub(super) fn run(&self, sink: &mut Sink<'_>) -> Result<(), ShellError> {
-        let summary = match &self.transfer.route {
+        let (summary, knows_kinds) = match &self.transfer.route {
             Route::Copy(from, to) => self.copy(&self.chroot.full(from), &self.target(to)?)?,
-            Route::Move(from, to) => self.relocate(from, to)?,
-            Route::Import(path, file) => self.import(path.as_ref(), file.as_deref())?,
+            Route::Move(from, to) => self
+                .relocate(from, to)
+                .map(|moved| (moved.summary, moved.knows_kinds))?,
+            Route::Import(path, file) => (self.import(path.as_ref(), file.as_deref())?, true),
             Route::Export(path, Some(file)) => return Ok(sink.put(&self.export_to_file(path, file)?)?),
             Route::Export(path, None) => {
                 let bar = match io::stdout().is_terminal() {
                     true => ProgressBar::hidden(),
                     false => progress("znodes exported:", None),
                 };
-                let (_, ephemeral) = self.export(path, sink.raw(), &bar)?;
+                let Exported {
+                    ephemeral, knows_kinds, ..
+                } = self.export(path, sink.raw(), &bar)?;
                 if ephemeral > 0 {
                     note(format_args!("ephemeral znodes left out: {ephemeral}"));
+                }
+                if !knows_kinds {
+                    note(format_args!("{KINDS_UNSEEN}"));
                 }
                 return Ok(());
             }
@@ -64,7 +82,7 @@ impl Job<'_> {
             ("behind", "with a lower counter or version", summary.behind),
         ];
         counts.extend(rare.into_iter().filter(|(.., count)| *count > 0));
-        Ok(sink.put(&report(&counts))?)
+        Ok(sink.put(&report(&counts, knows_kinds))?)
     }
 
     fn existing(&self) -> Existing {
@@ -80,22 +98,34 @@ impl Job<'_> {
         Ok(full)
     }
 
-    fn copy(&self, from: &str, to: &str) -> Result<Summary, ShellError> {
+    fn read(&self, root: &str, bar: &ProgressBar) -> Result<Reading<'_>, SubtreeError> {
+        let Transfer { acl, changes, .. } = self.transfer;
+        Reading::begin(self.client, root, acl.as_deref(), *changes, &|| {
+            bar.tick();
+            Ok(())
+        })
+    }
+
+    /// Also returns whether the kinds of the source were known.
+    fn copy(&self, from: &str, to: &str) -> Result<(Summary, bool), ShellError> {
         if subtree::relative(to, from).is_some() {
             return Err(SubtreeError::Overlap(from.into(), to.into()).into());
         }
-        let nodes = subtree::read(self.client, from, self.transfer.acl.as_deref())?;
-        let nodes = progress("znodes read:", None).wrap_iter(nodes);
+        let bar = progress("znodes read:", None);
+        let reading = self.read(from, &bar)?;
+        let knows_kinds = reading.knows_kinds();
+        let nodes = bar.wrap_iter(reading);
         let nodes = nodes.map(|read| read.map(|(node, _)| node.rebased(from, to)));
         let nodes: Vec<Node> = nodes.collect::<Result<_, _>>()?;
+        drop(bar);
         // A copy to an ancestor can reach its own source.
         if self.existing() == Existing::Overwrite && nodes.iter().any(|node| node.path == from) {
             return Err(SubtreeError::Overlap(from.into(), to.into()).into());
         }
-        self.write(nodes)
+        Ok((self.write(nodes)?, knows_kinds))
     }
 
-    fn relocate(&self, from: &NodePath, to: &NodePath) -> Result<Summary, ShellError> {
+    fn relocate(&self, from: &NodePath, to: &NodePath) -> Result<Moved, ShellError> {
         let paths = [&*self.chroot.full(from), &*self.target(to)?];
         let quotas = Quota::new(self.client, self.chroot, from).left_behind(to)?;
         let bar = progress("znodes read and moved:", None);
@@ -189,11 +219,12 @@ impl Job<'_> {
         let kept = plan
             .changes()
             .find(|change| matches!(change.action, Action::Kept | Action::Unreadable));
-        match kept.map(|change| change.path).or_else(|| plan.blocked().next()) {
-            Some(path) if self.transfer.existing.is_none() => {
-                Err(TransferError::Overtaken(self.chroot.strip(path).into()).into())
-            }
-            _ => Ok(summary),
+        let shown = |path| self.chroot.strip(path).to_owned();
+        match (kept, plan.blocked().next()) {
+            _ if self.transfer.existing == Some(Existing::Keep) => Ok(summary),
+            (Some(kept), _) => Err(TransferError::Overtaken(shown(kept.path)).into()),
+            (None, Some(path)) => Err(TransferError::Blocked(shown(path)).into()),
+            (None, None) => Ok(summary),
         }
     }
 
@@ -209,7 +240,7 @@ impl Job<'_> {
         }
         let writes_nothing = plan.changes().all(|change| change.action == Action::Ephemeral);
         let is_move = matches!(self.transfer.route, Route::Move(..));
-        let is_strict = self.transfer.existing.is_none() || is_move;
+        let is_strict = self.transfer.existing != Some(Existing::Keep) || is_move;
         if let Some(path) = plan.blocked().next().filter(|_| is_strict || writes_nothing) {
             return Err(SubtreeError::Ephemeral(path.to_owned()).into());
         }
@@ -247,7 +278,11 @@ impl Job<'_> {
             .open(name)
             .map_err(failed)?;
         let counts = self.export(path, &mut BufWriter::new(&file), &progress("znodes exported:", None));
-        let (exported, ephemeral) = counts
+        let Exported {
+            written,
+            ephemeral,
+            knows_kinds,
+        } = counts
             .and_then(|counts| Ok(file.sync_all().map(|()| counts)?))
             .map_err(|error| {
                 // Ignore errors: `import` refuses an incomplete file.
@@ -257,15 +292,15 @@ impl Job<'_> {
                     error => error,
                 }
             })?;
-        Ok(report(&[
-            ("exported", "exported", exported),
+        let counts = [
+            ("exported", "exported", written),
             ("ephemeral", "ephemeral and left out", ephemeral),
-        ]))
+        ];
+        Ok(report(&counts, knows_kinds))
     }
 
-    /// Returns how many nodes were written, and how many ephemeral nodes were not.
-    fn export(&self, path: &NodePath, out: &mut dyn Write, bar: &ProgressBar) -> Result<(u64, u64), ShellError> {
-        let (root, mut exported, mut ephemeral) = (self.chroot.full(path), 0, 0);
+    fn export(&self, path: &NodePath, out: &mut dyn Write, bar: &ProgressBar) -> Result<Exported, ShellError> {
+        let (root, mut written, mut ephemeral) = (self.chroot.full(path), 0, 0);
         let is_keeper = keeper::is_keeper(self.client).reading(keeper::KEEPER_CONFIG)?;
         match self.transfer.counters {
             None | Some(Counters::Raise) if is_keeper => {
@@ -274,14 +309,20 @@ impl Job<'_> {
             Some(Counters::Try) if is_keeper => note(format_args!("{}", keeper::KEEPER_COUNTERS)),
             _ => {}
         }
-        for read in bar.wrap_iter(subtree::read(self.client, &root, self.transfer.acl.as_deref())?) {
+        let reading = self.read(&root, bar)?;
+        let (knows_kinds, has_numbers) = (reading.knows_kinds(), self.transfer.counters != Some(Counters::Leave));
+        let head = match (reading.has_expiring(), has_numbers) {
+            (true, _) => export::HEAD_WITH_KINDS,
+            (false, true) => export::HEAD,
+            (false, false) => export::HEAD_WITHOUT_NUMBERS,
+        };
+        for read in bar.wrap_iter(reading) {
             let (mut node, _) = read?;
             if is_keeper && !keeper::adapt_from_keeper(&mut node, &root) {
                 continue;
             }
-            let mut head = export::HEAD;
-            if self.transfer.counters == Some(Counters::Leave) {
-                (head, node.numbers) = (export::HEAD_WITHOUT_NUMBERS, Numbers::default());
+            if !has_numbers {
+                node.numbers = Numbers::default();
             }
             if node.path == root {
                 writeln!(out, "{head}")?;
@@ -290,17 +331,21 @@ impl Job<'_> {
                 ephemeral += 1;
             } else {
                 export::write(node.rebased(&root, path.as_str()), out)?;
-                exported += 1;
+                written += 1;
             }
         }
         writeln!(out, "{}", export::END)?;
         out.flush()?;
-        Ok((exported, ephemeral))
+        Ok(Exported {
+            written,
+            ephemeral,
+            knows_kinds,
+        })
     }
 }
 
 /// Reports counts of nodes, each with its name in JSON and in text. The text omits zeros after the first count.
-fn report(counts: &[(&str, &str, u64)]) -> Outcome {
+fn report(counts: &[(&str, &str, u64)], knows_kinds: bool) -> Outcome {
     let (mut parts, mut json) = (Vec::new(), json!({}));
     for (field, words, count) in counts {
         json[field] = json!(count);
@@ -308,6 +353,10 @@ fn report(counts: &[(&str, &str, u64)]) -> Outcome {
             parts.push(format!("{count} {words}"));
         }
     }
-    let text = format!("Nodes: {}", parts.join(", "));
+    let mut text = format!("Nodes: {}", parts.join(", "));
+    if !knows_kinds {
+        json["kindsUnseen"] = json!(true);
+        text = format!("{text}; {KINDS_UNSEEN}");
+    }
     Outcome::Report { text, json }
 }

@@ -102,7 +102,7 @@ pub(crate) enum ProtectionError {
     #[error("cannot authenticate: {0}")]
     Login(#[from] LoginError),
     /// The password of a user is missing.
-    #[error("the password of {0} is missing: --password-file FILE, or the variable ZEBU_PASSWORD")]
+    #[error("the password of {} is missing: --password-file FILE, or the variable ZEBU_PASSWORD", before_password(.0))]
     NoPassword(String),
     /// A password is given for nobody.
     #[error("--password-file needs --user")]
@@ -116,6 +116,12 @@ pub(crate) enum ProtectionError {
     /// A user's password file cannot be read.
     #[error("cannot read the password: {}: {source}", path.display())]
     Password { path: PathBuf, source: std::io::Error },
+}
+
+/// Cuts off what follows a colon, because users of curl write `USER:PASSWORD` where a user or a file is due.
+fn before_password(text: &str) -> String {
+    text.split_once(':')
+        .map_or_else(|| text.to_owned(), |(user, _)| format!("{user}:..."))
 }
 
 impl ProtectionError {
@@ -198,7 +204,8 @@ impl ProtectionOptions {
                 file::VARIABLE
             )));
         }
-        let bytes = bytes.map_err(|error| ProtectionError::Digest(format!("cannot read {origin}: {error}")))?;
+        let bytes = bytes
+            .map_err(|error| ProtectionError::Digest(format!("cannot read {}: {error}", before_password(&origin))))?;
         match text::decode(&bytes).trim_matches('\n') {
             line if line.contains(':') && !line.contains('\n') => Ok(Some(line.into())),
             _ => Err(ProtectionError::Digest(format!(

@@ -16,12 +16,13 @@ use super::relay::{self, Fault, Strike};
 use super::world::{QUOTAS, Tree, USER, World, Znode, everybody, is_within, parent, within};
 
 /// The words of each piece of advice, and the option that it adds to the command.
-pub(super) const ADVICE: [(&str, Option<&str>); 8] = [
+pub(super) const ADVICE: [(&str, Option<&str>); 9] = [
     ("the same command with -overwrite does the rest", Some("-overwrite")),
     ("the same command with -keep does the rest", Some("-keep")),
     ("the same command does the rest", None),
     ("run the same command again", None),
     ("-overwrite replaces data and ACLs", Some("-overwrite")),
+    ("Restore them too with --overwrite", Some("--overwrite")),
     ("run the command again with --overwrite", Some("--overwrite")),
     ("give the wrong one the data of the other", None),
     ("-force deletes", Some("-force")),
@@ -49,7 +50,7 @@ pub(super) enum Aim {
 }
 
 /// The commands, with their weights.
-const COMMANDS: [(usize, Aim, &str); 26] = [
+const COMMANDS: [(usize, Aim, &str); 27] = [
     (16, Aim::Move, "shell mv FROM TO"),
     (4, Aim::Move, "shell mv -overwrite FROM TO"),
     (1, Aim::Move, "shell mv -keep FROM TO"),
@@ -60,6 +61,7 @@ const COMMANDS: [(usize, Aim, &str); 26] = [
     (1, Aim::Copy, "shell import -keep TO export"),
     (1, Aim::Copy, "shell import -overwrite TO export"),
     (2, Aim::Copy, "restore --from=data --path TO"),
+    (2, Aim::Copy, "restore --from=data --keep --path TO"),
     (2, Aim::Copy, "restore --from=data --overwrite --path TO"),
     (8, Aim::Prune, "shell find FROM -data ^old -delete"),
     (2, Aim::Delete, "shell deleteall -b 2 FROM"),
@@ -183,7 +185,7 @@ impl Case {
     }
 
     fn plant_obstacles(&mut self) {
-        if self.overwrites() || self.has("-keep") || self.random.once_in(if self.has("restore") { 2 } else { 10 }) {
+        if self.overwrites() || self.keeps() || self.random.once_in(if self.has("restore") { 2 } else { 10 }) {
             self.world.plant(&self.to, false, &mut self.random);
         }
         let Self { world, random, .. } = self;
@@ -222,6 +224,10 @@ impl Case {
 
     pub(super) fn overwrites(&self) -> bool {
         self.has("-overwrite") || self.has("--overwrite")
+    }
+
+    pub(super) fn keeps(&self) -> bool {
+        self.has("-keep") || self.has("--keep")
     }
 
     pub(super) fn target_of(&self, path: &str) -> String {
@@ -362,6 +368,7 @@ impl Case {
             None => return false,
         };
         if let Some(option) = option.filter(|option| !self.has(option)) {
+            self.words.retain(|word| word != "--keep");
             self.words.insert(2, option.to_owned());
         }
         true

@@ -84,6 +84,7 @@ impl Case {
         let excuses = [
             SPARED_ADVICE,
             "is ephemeral",
+            "are ephemeral",
             "not empty",
             "has children",
             "Quota has exceeded",
@@ -316,6 +317,11 @@ impl Case {
             Aim::DeleteQuota => limits.is_none(),
         };
         require!(is_reached, "exit code 0, and the work is not done");
+        let reads_source = self.has("cp") || self.has("mv");
+        require!(
+            run.says("kinds of znodes cannot be seen") == (reads_source && run.is_like_java),
+            "the summary is wrong about kinds"
+        );
         for (path, wanted) in self.wanted.iter().filter(|_| matches!(self.aim, Aim::Move | Aim::Copy)) {
             // A copy leaves the ephemeral znodes of the target alone.
             if self
@@ -323,19 +329,30 @@ impl Case {
                 .iter()
                 .any(|(above, node)| node.is_ephemeral() && is_within(path, above))
             {
-                require!(run.says("are NOT written"), "left out in silence: {path}");
+                require!(
+                    self.keeps() && run.says("are NOT written"),
+                    "left out in silence: {path}"
+                );
                 continue;
             }
             let found = self.now.get(path).ok_or(format!("not copied: {path}"))?;
-            let is_kept = run.spans[0][0].contains_key(path) && !self.overwrites() && run.says(" and kept");
+            let is_kept = run.spans[0][0].contains_key(path) && self.keeps() && run.says(" and kept");
             // The only way to raise a counter is a child, which would doom a container with the only copy of moved data.
             // No request shows whether a znode that the target already had is one. `-keep` asks first; `-overwrite` cannot,
             // because released scripts rely on it.
             let may_spare = self.overwrites() || self.has("-counters");
             let is_at_risk = self.preexisting.contains(path) && found.counter() == 0 && found.stat.data_length > 0;
             let is_spared = self.aim == Aim::Move && may_spare && is_at_risk && self.names("are not kept", path);
-            let has_numbers =
-                (is_spared || found.counter() >= wanted.counter()) && found.stat.version >= wanted.stat.version;
+            // The server would remove an empty container once its counter has moved.
+            let is_empty_container = wanted.kind.as_deref() == Some(b"container") && found.counter() == 0;
+            if !self.is_like_java && !self.preexisting.contains(path) && !self.story.contains("another client") {
+                require!(
+                    found.kind.is_some() && found.kind == wanted.kind,
+                    "another kind: {path}"
+                );
+            }
+            let has_numbers = (is_spared || is_empty_container || found.counter() >= wanted.counter())
+                && found.stat.version >= wanted.stat.version;
             require!(
                 is_kept || (has_numbers && (self.aim == Aim::Move || found.has_content_of(wanted))),
                 "differs: {path}"

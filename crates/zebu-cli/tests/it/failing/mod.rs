@@ -15,6 +15,8 @@
 mod case;
 mod judge;
 pub(crate) mod relay;
+mod steady;
+mod whole;
 mod world;
 
 use std::collections::BTreeMap;

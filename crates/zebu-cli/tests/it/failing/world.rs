@@ -19,6 +19,8 @@ pub(super) struct Znode {
     pub(super) data: Option<Vec<u8>>,
     pub(super) acl: Vec<Acl>,
     pub(super) stat: Stat,
+    /// What the server says about the kind. `None` on Java.
+    pub(super) kind: Option<Vec<u8>>,
 }
 
 impl Znode {
@@ -178,19 +180,25 @@ impl World {
     pub(super) fn read(&mut self) -> Tree {
         let (mut tree, mut level) = (Tree::new(), vec![self.root.clone(), format!("{QUOTAS}{}", self.root)]);
         while !level.is_empty() {
-            let reads = level
-                .iter()
-                .flat_map(|path| [Op::Get, Op::GetAcl, Op::Children].map(|op| op(path.clone())));
+            let reads = level.iter().flat_map(|path| {
+                let kind = Op::Get(format!("zebu:kind:{path}"));
+                [Op::Get, Op::GetAcl, Op::Children]
+                    .map(|op| op(path.clone()))
+                    .into_iter()
+                    .chain([kind])
+            });
             let mut answers = self.session.call_all(&Vec::from_iter(reads)).unwrap().into_iter();
             for path in std::mem::take(&mut level) {
                 if let [
                     Answer::Data(data, stat),
                     Answer::Acl(acl, _),
                     Answer::Children(names, _),
-                ] = [(); 3].map(|()| answers.next().unwrap().1)
+                    kind,
+                ] = [(); 4].map(|()| answers.next().unwrap().1)
                 {
                     level.extend(names.iter().map(|name| format!("{path}/{name}")));
-                    tree.insert(path, Znode { data, acl, stat });
+                    let kind = if let Answer::Data(kind, _) = kind { kind } else { None };
+                    tree.insert(path, Znode { data, acl, stat, kind });
                 }
             }
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 use zebu_client::size::size;
-use zebu_client::subtree::{self, Extent, Node, SubtreeError, export};
+use zebu_client::subtree::{self, Changes, Extent, Node, SubtreeError, export};
 use zebu_client::{Client, ClientError};
 use zebu_http::{HeaderValue, Request, Response, StatusCode, header};
 use zebu_proto::{ErrorCode, Perms, path};
@@ -14,7 +14,7 @@ use zebu_tree::{NodeView, Tree, access};
 use super::caller::Caller;
 use super::changes::Expected;
 use super::own_client::OwnClient;
-use super::walk::{Limits, Walk};
+use super::walk::{Limits, Walk, changes_of};
 use super::{Answer, Console, Refusal, nodes, while_holding};
 use crate::state::shared::Shared;
 
@@ -149,6 +149,7 @@ fn remove(shared: &Shared, caller: &Caller, client: &Client, root: &str, extent:
 }
 
 /// Handles the `export` request: the subtree at `path` as the command `export` writes it, without ephemeral nodes.
+/// With `mixed`, other clients may change it meanwhile.
 pub(super) async fn download(
     shared: &Arc<Shared>,
     console: &Console,
@@ -156,8 +157,12 @@ pub(super) async fn download(
     request: &Request,
 ) -> Result<Response, Refusal> {
     let (root, limits) = (nodes::path_of(request)?.to_owned(), Limits::of(shared));
+    let changes = changes_of(request)?;
     let room = limits.reserve(shared, console).await;
-    let file = while_holding(room, shared, move |shared| write_export(shared, &caller, &root, limits)).await?;
+    let file = while_holding(room, shared, move |shared| {
+        write_export(shared, &caller, &root, changes, limits)
+    })
+    .await?;
     let response = Response::text(StatusCode::OK, "application/x-ndjson", file);
     Ok(response.with(header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment")))
 }
@@ -169,23 +174,28 @@ pub(super) fn copy_of(tree: &Tree, caller: &Caller, path: &str, node: &NodeView<
     }
     let parent = tree.node(path::event_parent(path)).map(|parent| parent.stat());
     let (data, acl) = (node.data().as_option().map(<[u8]>::to_vec), node.acl().to_vec());
-    Ok(Node::of(
-        path.to_owned(),
-        data,
-        acl,
-        &node.stat(),
-        &parent.unwrap_or_default(),
-    ))
+    let kind = tree.settings().owner_rules.owner(node.stored_stat().ephemeral_owner);
+    let is_sequential = subtree::is_sequential(path, &parent.unwrap_or_default());
+    Ok(Node::of(path.to_owned(), data, acl, &node.stat(), kind, is_sequential))
 }
 
-fn write_export(shared: &Shared, caller: &Caller, root: &str, limits: Limits) -> Result<Vec<u8>, Refusal> {
+fn write_export(
+    shared: &Shared,
+    caller: &Caller,
+    root: &str,
+    changes: Changes,
+    limits: Limits,
+) -> Result<Vec<u8>, Refusal> {
     let copy = |tree: &Tree, path: &str, node: &NodeView<'_>| copy_of(tree, caller, path, node);
     let mut file = format!("{}\n", export::HEAD).into_bytes();
-    let mut walk = Walk::new(shared, caller, root, limits.nodes, limits);
+    let mut walk = Walk::new(shared, caller, root, limits.nodes, limits).steady(changes);
     // Writing to memory cannot fail.
     while file.len() <= limits.bytes
         && let Some(node) = walk.next(copy)?
     {
+        if node.expires() {
+            file[..export::HEAD.len()].copy_from_slice(export::HEAD_WITH_KINDS.as_bytes());
+        }
         if !node.is_ephemeral() {
             let _ = export::write(node, &mut file);
         }
@@ -198,5 +208,5 @@ fn write_export(shared: &Shared, caller: &Caller, root: &str, limits: Limits) ->
             size(limits.bytes as u64)
         )));
     }
-    Ok(file)
+    walk.confirm().map(|()| file)
 }

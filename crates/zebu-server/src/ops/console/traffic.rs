@@ -26,7 +26,9 @@ const ROWS_MAX: usize = 100;
 const WATCHERS_MAX: usize = 20;
 /// Number of children of one node that get their own rows. The others share the row `PARENT/*`.
 const SIBLINGS_MAX: usize = 10;
-const CLIENTS_HIDDEN: &str = "Other machines see clients only after the login of a known user, or if 4lw.commands.whitelist is set and has stat or cons.";
+const CLIENTS_HIDDEN: &str = "This server shows its clients on its loopback address. Elsewhere, 4lw.commands.whitelist must have stat or \
+    cons. If that is not set, a known user's --auth-file or a certificate does too.";
+const PATHS_HIDDEN: &str = "This server shows paths on its loopback address, and with a known user's --auth-file or a certificate (console.nodes=known).";
 
 /// The sender of a control request.
 pub(crate) struct Asker {
@@ -56,6 +58,7 @@ pub(crate) fn answer_activity(shared: &Shared, asker: &Asker, request: &Value) -
         gate::Closed::NotKnown | gate::Closed::NotProved if is_forwarded => {
             "It shows its paths only in its own console.".to_owned()
         }
+        gate::Closed::NotProved => PATHS_HIDDEN.to_owned(),
         closed => closed.to_string(),
     });
     let mut report = activity(shared, reader, shows_clients(shared, origin, ids));

@@ -4,8 +4,8 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 
 use zebu_client::Client;
-use zebu_client::subtree::cautions::{self, first_few};
-use zebu_client::subtree::{self, Action, Change, Existing, Plan, Subtree, SubtreeError};
+use zebu_client::subtree::cautions;
+use zebu_client::subtree::{self, Action, Change, Changes, Existing, Plan, Subtree, SubtreeError};
 use zebu_http::{Request, StatusCode};
 use zebu_proto::{Perms, path};
 use zebu_tree::{NodeView, Tree};
@@ -14,7 +14,7 @@ use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::plans::{self, Notes, Writing};
 use super::refusal::sentence;
-use super::walk::{Limits, Walk};
+use super::walk::{Limits, Walk, changes_of};
 use super::{Answer, Console, Refusal, nodes, subtrees, while_holding};
 use crate::state::shared::Shared;
 
@@ -25,7 +25,7 @@ pub(super) enum Kind {
 }
 
 /// Handles `POST copy` and `POST move`. Parameters: `path`, `to`, those of [`Writing`], and `merge` or `overwrite` if the target
-/// may exist. A move overwrites nothing.
+/// may exist. A move overwrites nothing. With `mixed`, other clients may change the source of a copy meanwhile.
 pub(super) async fn transfer(
     shared: &Arc<Shared>,
     console: &Console,
@@ -53,6 +53,7 @@ struct Transfer {
     to: String,
     writing: Writing,
     needs_new_target: bool,
+    changes: Changes,
 }
 
 impl Transfer {
@@ -82,14 +83,20 @@ impl Transfer {
             to,
             writing,
             needs_new_target,
+            // A move has its own guard.
+            changes: if is_move {
+                Changes::Accepted
+            } else {
+                changes_of(request)?
+            },
         })
     }
 
-    /// Returns the nodes of the source under their new paths, and the warnings about them.
-    fn read(&self, shared: &Shared, caller: &Caller) -> Result<(Subtree, Vec<String>), Refusal> {
+    /// Returns the nodes of the source under their new paths.
+    fn read(&self, shared: &Shared, caller: &Caller) -> Result<Subtree, Refusal> {
         let limits = Limits::of(shared);
-        let (mut nodes, mut bytes, mut expiring) = (Vec::new(), 0, Vec::new());
-        let mut take = |tree: &Tree, path: &str, view: &NodeView<'_>| {
+        let (mut nodes, mut bytes) = (Vec::new(), 0);
+        let take = |tree: &Tree, path: &str, view: &NodeView<'_>| {
             let node = subtrees::copy_of(tree, caller, path, view)?;
             if node.is_ephemeral() && (self.kind == Kind::Move || path == self.from) {
                 return Err(SubtreeError::Ephemeral(node.path).into());
@@ -97,12 +104,11 @@ impl Transfer {
             if self.kind == Kind::Move {
                 subtrees::check_delete(tree, caller, path)?;
             }
-            expiring.extend(matches!(nodes::kind(tree, view).0, Some("container" | "ttl")).then(|| path.to_owned()));
             Ok(node.rebased(&self.from, &self.to))
         };
-        let mut walk = Walk::new(shared, caller, &self.from, limits.nodes, limits);
+        let mut walk = Walk::new(shared, caller, &self.from, limits.nodes, limits).steady(self.changes);
         while bytes <= limits.bytes
-            && let Some(node) = walk.next(&mut take)?
+            && let Some(node) = walk.next(take)?
         {
             let acl: usize = node.acl.iter().map(|entry| 32 + entry.id.id.len()).sum();
             bytes += node.path.len() + node.data.as_ref().map_or(0, Vec::len) + acl;
@@ -114,24 +120,17 @@ impl Transfer {
                 limits,
             ));
         }
-        let named = first_few(expiring.iter().cloned(), expiring.len());
-        let warning = format!(
-            "these containers or TTL znodes become ordinary znodes, which stay until they are deleted: {named}"
-        );
-        Ok((
-            Subtree::new(nodes),
-            Vec::from_iter((!expiring.is_empty()).then_some(warning)),
-        ))
+        walk.confirm().map(|()| Subtree::new(nodes))
     }
 
     fn copy(&self, shared: &Shared, own: &OwnClient) -> Answer {
-        let (subtree, warnings) = self.read(shared, &own.caller)?;
+        let subtree = self.read(shared, &own.caller)?;
         // A copy to an ancestor can reach its own source.
         if self.writing.existing != Existing::Keep && subtree.nodes.iter().any(|node| node.path == self.from) {
             return Err(SubtreeError::Overlap(self.from.clone(), self.to.clone()).into());
         }
         self.writing
-            .perform(shared, own, subtree, warnings, &|plan| self.review(plan))
+            .perform(shared, own, subtree, Vec::new(), &|plan| self.review(plan))
     }
 
     /// Refuses a plan that the commands would refuse without further options.
@@ -150,9 +149,9 @@ impl Transfer {
         })
     }
 
-    /// Like [`Transfer::read`], and checks that the caller may write the target too.
+    /// Like [`Transfer::read`], and checks that the caller may write the target too. Also returns warnings.
     fn survey_move(&self, shared: &Shared, caller: &Caller) -> Result<(Subtree, Vec<String>), Refusal> {
-        let (subtree, mut warnings) = self.read(shared, caller)?;
+        let (subtree, mut warnings) = (self.read(shared, caller)?, Vec::new());
         plans::check(shared, caller, &subtree, Limits::of(shared))?;
         // A move changes no ACL of the target, so the present ones decide.
         for node in subtree.ancestors.iter().chain(&subtree.nodes) {

@@ -3,9 +3,12 @@
 use std::sync::Arc;
 
 use serde::Serialize;
-use zebu_client::{child_path, subtree};
+use zebu_client::subtree::Changes;
+use zebu_client::subtree::steady::{FirstLook, LiveTree};
+use zebu_client::{ClientError, child_path, subtree};
+use zebu_http::Request;
 use zebu_node::Buffer;
-use zebu_proto::ErrorCode;
+use zebu_proto::{ErrorCode, Stat};
 use zebu_tree::{NodeView, Tree};
 
 use super::caller::Caller;
@@ -49,7 +52,7 @@ impl Limits {
 }
 
 /// Yields a node, and then the subtree of each child in the order of their names. The tree is locked for one node at a time,
-/// so the result is not a snapshot. `/zookeeper` is left out of `/`.
+/// so the result is not a snapshot, unless [`Walk::confirm`] says so. `/zookeeper` is left out of `/`.
 pub(super) struct Walk<'a> {
     shared: &'a Shared,
     caller: &'a Caller,
@@ -58,6 +61,8 @@ pub(super) struct Walk<'a> {
     stack: Vec<String>,
     /// How many more nodes, and bytes of their paths, may be found. `None` once there are too many.
     left: Option<(usize, usize)>,
+    /// The visited nodes, if the walk is to be confirmed.
+    first: Option<FirstLook>,
 }
 
 impl<'a> Walk<'a> {
@@ -68,7 +73,21 @@ impl<'a> Walk<'a> {
             root,
             stack: vec![root.to_owned()],
             left: nodes_max.checked_sub(1).map(|nodes| (nodes, limits.bytes)),
+            first: None,
         }
+    }
+
+    /// Makes the walk remember what [`Walk::confirm`] needs, unless the visitor accepts a mix of several states.
+    pub(super) fn steady(self, changes: Changes) -> Self {
+        let first = (changes == Changes::Refused).then(FirstLook::default);
+        Self { first, ..self }
+    }
+
+    /// Checks that the visited nodes were all as visited at one moment.
+    pub(super) fn confirm(self) -> Result<(), Refusal> {
+        Ok(self
+            .first
+            .map_or(Ok(()), |first| first.confirm(&OwnTree(self.shared)))?)
     }
 
     /// Returns whether the walk has ended early, because the subtree is too large.
@@ -94,6 +113,9 @@ impl<'a> Walk<'a> {
                 )));
             }
             let (made, has_children) = (visit(replica.tree(), &path, &node)?, node.children_count() > 0);
+            if let Some(first) = &mut self.first {
+                first.push(path.clone(), node.stat());
+            }
             drop(replica);
             if has_children {
                 self.push_children(&path)?;
@@ -117,5 +139,36 @@ impl<'a> Walk<'a> {
             Err(refusal) if refusal.is(ErrorCode::NoNode) => Ok(()),
             listed => listed,
         }
+    }
+}
+
+/// Returns whether the parameter `mixed` accepts changes of a subtree while it is read.
+pub(super) fn changes_of(request: &Request) -> Result<Changes, Refusal> {
+    Ok(match nodes::switch(request, "mixed")? {
+        true => Changes::Accepted,
+        false => Changes::Refused,
+    })
+}
+
+/// This server's tree, which is locked for one node at a time.
+struct OwnTree<'a>(&'a Shared);
+
+impl OwnTree<'_> {
+    fn look<T>(&self, paths: &[&str], read: fn(NodeView<'_>) -> T) -> Vec<Option<T>> {
+        Vec::from_iter(
+            paths
+                .iter()
+                .map(|path| self.0.replica.read().tree().node(path).map(read)),
+        )
+    }
+}
+
+impl LiveTree for OwnTree<'_> {
+    fn stats(&self, paths: &[&str]) -> Result<Vec<Option<Stat>>, ClientError> {
+        Ok(self.look(paths, |node| node.stat()))
+    }
+
+    fn lists(&self, paths: &[&str]) -> Result<Vec<Option<(Vec<String>, Stat)>>, ClientError> {
+        Ok(self.look(paths, |node| (node.children().map(String::from).collect(), node.stat())))
     }
 }

@@ -270,8 +270,10 @@ impl History {
                     "Then, for deleted znodes that were missing or older at that moment ({nodes}), unless they were deleted on purpose"
                 ),
             };
+            // The znodes that an earlier step has restored may differ from those of this moment.
+            let keep = if index == 0 { "" } else { " --keep" };
             note(format_args!(
-                "{purpose}: zebu restore --from {from}{logs}{role} --zxid {zxid} --path {path} -s {servers}"
+                "{purpose}: zebu restore --from {from}{logs}{role}{keep} --zxid {zxid} --path {path} -s {servers}"
             ));
         }
         Ok(())

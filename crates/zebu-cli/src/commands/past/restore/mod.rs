@@ -85,8 +85,8 @@ pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "the data was restored, or the dry run is complete"),
     (
         1,
-        "the source cannot be loaded, the server to restore is still running, --data-dir is not empty, or a write \
-         failed",
+        "the source cannot be loaded, the server to restore is still running, --data-dir is not empty, a write \
+         failed, or a znode below --path differs and neither --overwrite nor --keep is given",
     ),
     exit_codes::INVALID_ARGUMENTS,
 ];

@@ -26,6 +26,10 @@ pub(super) struct SubtreeOptions {
     /// With --path, also restore the data and ACLs of znodes that still exist.
     #[arg(long, conflicts_with = "data_dir")]
     overwrite: bool,
+    /// With --path, leave znodes that still exist as they are. Without this option or --overwrite, the command changes
+    /// nothing if one of them differs.
+    #[arg(long, conflicts_with_all = ["data_dir", "overwrite"])]
+    keep: bool,
     /// Controls whether --path also restores each znode's sequence counter and data version. The command raises these
     /// numbers to their earlier values, which can take many writes [default: raise all numbers, but fail if that would
     /// take more than ten million writes].
@@ -70,7 +74,7 @@ impl Restore {
                 "when their last child goes",
             ))
             .chain(expiring_in_place(&plan, &ttl_nodes, "TTL znodes", "when they expire"))
-            .chain(warnings(&plan, &moment))
+            .chain(warnings(&plan, &moment, self.subtree.keep))
             .collect();
         report["path"] = json!(path);
         if let Some(listed) = report["warnings"].as_array_mut() {
@@ -131,6 +135,7 @@ impl Restore {
                     "{reason}. Nothing was changed. {way} without them with --counters try or --counters leave{moment}"
                 )
             });
+        let obstacle = self.difference(&plan, "Nothing was changed", moment).or(obstacle);
         if self.dry_run {
             return Ok((plan, obstacle));
         }
@@ -154,7 +159,50 @@ impl Restore {
             )),
             _ => failed(format_args!("{error}. Nothing was changed")),
         })?;
-        Ok((plan, None))
+        match self.difference(
+            &plan,
+            "Another client has written them meanwhile, and the other missing znodes were created",
+            moment,
+        ) {
+            Some(difference) => Err(failed(format_args!("{difference}. {PRICE}"))),
+            None => Ok((plan, None)),
+        }
+    }
+
+    /// Names the znodes that stay other than they were, unless the user accepts that. `outcome` says what was done.
+    fn difference(&self, plan: &Plan, outcome: &str, moment: &str) -> Option<String> {
+        if self.subtree.keep {
+            return None;
+        }
+        let with = |action| {
+            Vec::from_iter(
+                plan.changes()
+                    .filter(|change| change.action == action)
+                    .map(|change| change.path),
+            )
+        };
+        let kinds = [
+            (
+                with(Action::Kept),
+                "exist with other data or another ACL",
+                "Restore them too with --overwrite",
+            ),
+            (
+                with(Action::Unreadable),
+                "exist, and cannot be read",
+                "Log in with --auth-file, SASL or TLS",
+            ),
+            (
+                plan.blocked().collect(),
+                "are ephemeral now, or lie below such a znode",
+                "Stop the owners",
+            ),
+        ];
+        let (paths, state, remedy) = kinds.into_iter().find(|(paths, ..)| !paths.is_empty())?;
+        let named = first_few(paths.iter().map(|path| one_line(path)), paths.len());
+        Some(format!(
+            "these znodes {state}: {named}. {outcome}. {remedy}, or restore only the missing znodes with --keep{moment}"
+        ))
     }
 
     fn print_plan(&self, plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
@@ -219,11 +267,11 @@ fn expiring_in_place(plan: &Plan, replaced: &BTreeSet<String>, kind: &str, when:
 }
 
 /// Says in what the servers still differ from the moment, and what to do about it. The most important comes last.
-fn warnings(plan: &Plan, moment: &str) -> Vec<String> {
+fn warnings(plan: &Plan, moment: &str, keeps: bool) -> Vec<String> {
     let nodes = |action| {
         let paths = || plan.changes().filter(move |change| change.action == action);
         let count = paths().count();
-        (count > 0).then(|| first_few(paths().map(|change| change.path.to_owned()), count))
+        (count > 0 && keeps).then(|| first_few(paths().map(|change| change.path.to_owned()), count))
     };
     let owners: BTreeSet<_> = plan.lost_ephemerals().map(|(_, session)| session).collect();
     let lost = (!owners.is_empty()).then(|| {
@@ -238,7 +286,7 @@ fn warnings(plan: &Plan, moment: &str) -> Vec<String> {
         format!("znodes exist but cannot be read, so they were neither compared nor restored: {nodes}. Log in with --auth-file, SASL or TLS, and run the command again{moment}. {PRICE}")
     });
     let kept = nodes(Action::Kept).map(|nodes| {
-        format!("the subtree is NOT as it was at that moment. These znodes exist with other data or another ACL, and are not restored: {nodes}. To restore them too, run the command again with --overwrite{moment}. {PRICE}")
+        format!("the subtree is NOT as it was at that moment. These znodes exist with other data or another ACL, and are not restored: {nodes}. To restore them too, run the command again with --overwrite instead of --keep{moment}. {PRICE}")
     });
     cautions::not_kept(plan)
         .into_iter()

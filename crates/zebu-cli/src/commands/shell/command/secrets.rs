@@ -29,7 +29,13 @@ pub(crate) fn is_in(words: &[Word]) -> bool {
     match Command::read_openly(words, Surplus::Refused).map(|parsed| parsed.map(|parsed| parsed.command)) {
         Ok(Some(Command::AddAuth { .. })) | Err(UsageError::Servers(ServersError::Url)) => true,
         Ok(Some(Command::SetAcl { acl, .. })) => has_hash(&acl),
-        Ok(Some(Command::Create(create))) => has_hash(&create.acl),
+        // Without data, an ACL stands in its place.
+        Ok(Some(Command::Create(create))) => {
+            has_hash(&create.acl)
+                || words
+                    .iter()
+                    .any(|word| word.text.starts_with("auth:") && acl::has_secret(&word.text))
+        }
         Ok(Some(Command::Transfer(transfer))) => transfer.acl.as_deref().is_some_and(has_hash),
         Ok(_) => false,
         Err(_) => words

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use regex_lite::Regex;
-use zebu_client::subtree::Existing;
+use zebu_client::subtree::{Changes, Existing};
 use zebu_proto::Acl;
 
 use super::{Given, UsageError, choice};
@@ -67,6 +67,8 @@ pub(crate) struct Transfer {
     pub(crate) existing: Option<Existing>,
     /// `None` keeps all sequence counters and versions, and fails if that is impossible or takes long.
     pub(crate) counters: Option<Counters>,
+    /// What a copy or an export does about changes of its source.
+    pub(crate) changes: Changes,
 }
 
 /// Where the nodes of a [`Transfer`] come from and go. Without a file, the standard streams are used.
@@ -136,6 +138,11 @@ impl Given {
     ) -> Result<Transfer, UsageError> {
         Ok(Transfer {
             route: route(self)?,
+            changes: if self.has("mixed") {
+                Changes::Accepted
+            } else {
+                Changes::Refused
+            },
             acl: self.value("acl").map(acl::parse).transpose()?,
             existing: match (self.has("overwrite"), self.has("keep")) {
                 (true, true) => return Err(UsageError::Combination("-overwrite and -keep exclude each other")),

@@ -222,9 +222,6 @@ fn all_lines_from_a_pipe_run_and_the_exit_code_shows_failures() {
     assert_eq!(code, ExitCode::SUCCESS);
     let code = run(b"create /a\ncreate /b").unwrap();
     assert_eq!(code, ExitCode::FAILURE);
-    // After `quit`, the exit code is that of the last command, as scripts written for zkCli.sh expect.
-    let code = run(b"create /a\nls /a\n\nquit\n").unwrap();
-    assert_eq!(code, ExitCode::SUCCESS);
     let code = run(b"ls /a\ncreate /a\nquit\n").unwrap();
     assert_eq!(code, ExitCode::FAILURE);
     let code = run(b"create /\xff\ncreate /c\n").unwrap();

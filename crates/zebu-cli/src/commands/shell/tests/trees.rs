@@ -102,8 +102,10 @@ fn existing_nodes_change_only_with_overwrite_and_ephemeral_ones_never() {
     let counts = json!({ "created": 1, "updated": 0, "same": 1, "kept": 1, "ephemeral": 3 });
     assert_eq!(shell.json("cp -keep /app /new/copy"), counts);
     assert_eq!(shell.ok("get /new/copy"), "mine\n");
-    shell.all("setAcl /new/copy world:anyone:a; cp --overwrite /app /new/copy");
-    assert_eq!(shell.ok("get /new/copy") + &shell.ok("get /new/copy/a"), "top\nlive\n");
+    shell.refuses("cp --overwrite /app /new/copy", "/new/copy/a is ephemeral");
+    assert_eq!(shell.ok("get /new/copy") + &shell.ok("get /new/copy/a"), "mine\nlive\n");
+    shell.all("delete /new/copy/a; setAcl /new/copy world:anyone:a; cp --overwrite /app /new/copy");
+    assert_eq!(shell.ok("get /new/copy"), "top\n");
     shell.refuses("mv /app /moved", "/app/e is ephemeral");
     shell.refuses("mv /app /app/a/in", "overlap");
     shell.refuses("cp /app /app/in", "overlap");
@@ -149,7 +151,7 @@ fn damaged_export_changes_nothing() {
     for (text, words) in [
         (String::new(), "it is empty"),
         ("create /a".into(), "not an export"),
-        (good.replacen(":2}", ":3}", 1), "newer zebu"),
+        (good.replacen(":2}", ":4}", 1), "newer zebu"),
         (good.replace("{\"end\":true}", ""), "incomplete"),
         (good[..good.len() / 2].into(), "incomplete"),
         (good.repeat(2), "line 7: more text"),

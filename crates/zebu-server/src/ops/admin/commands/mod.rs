@@ -202,7 +202,13 @@ pub(super) async fn answer(admin: &Admin, name: &str, request: Request) -> Respo
     let server = admin.server.get();
     let Some(shared) = server.filter(|shared| command.is_available(shared)) else {
         let error = "This ZooKeeper instance is not currently serving requests";
-        return failure(StatusCode::OK, name, error.to_owned());
+        // Java answers every command with 200. A download must not replace the last good snapshot with this text, and
+        // work that was not done must not look done.
+        let status = match command.access {
+            Access::Administrators => StatusCode::SERVICE_UNAVAILABLE,
+            Access::Everybody | Access::Users | Access::Operators => StatusCode::OK,
+        };
+        return failure(status, name, error.to_owned());
     };
     let needs_ids = match command.access {
         Access::Administrators => true,
@@ -494,6 +500,25 @@ mod tests {
                 let request = http::Request::new(admin, &format!("GET /commands/{name}")).by_superuser();
                 assert!(request.send().text().contains(&marks[0]), "{scheme}, {name}");
             }
+        }
+    }
+
+    #[test]
+    fn server_without_a_quorum_sends_no_snapshot_with_a_status_of_success() {
+        let dir = tempfile::tempdir().unwrap();
+        let mut config = Config::for_test(dir.path());
+        (config.admin.enabled, config.admin.address, config.admin.port) = (true, "127.0.0.1".to_owned(), 0);
+        let server = Server::start(config).unwrap();
+        server.shared.set_role(ServerRole::Looking);
+        for (line, expected) in [
+            ("GET /commands/snapshot", 503),
+            ("POST /commands/restore", 503),
+            ("GET /commands/ruok", 200),
+        ] {
+            let response = http::Request::new(server.admin_address().unwrap(), line)
+                .by_superuser()
+                .send();
+            assert_eq!(response.status, expected, "{line}");
         }
     }
 

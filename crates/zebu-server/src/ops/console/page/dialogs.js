@@ -157,3 +157,9 @@ export function askForNode(parent, inherited, proposal = "") {
     labelled("Or a file with the data", file), kind.field, access.field];
   return ask(`New znode below ${visible(parent)}`, fields, "Create", create);
 }
+
+/** Returns the choice to read a subtree that other clients keep changing. */
+export function mixedChoice() {
+  const box = element("input", { type: "checkbox", name: "mixed" });
+  return { box, field: option(box, "Accept a mixed state if clients change the subtree meanwhile") };
+}

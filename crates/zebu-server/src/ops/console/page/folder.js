@@ -14,20 +14,22 @@ export const OWN_VALUE = "zknode.data";
 
 /**
  * @param {string} path
+ * @param {boolean} mixed whether other clients may change the subtree meanwhile
  * @returns {Promise<Exported[]>} parents before their children
  */
-async function readSubtree(path) {
+async function readSubtree(path, mixed) {
   /** @type {string} */
-  const text = await (await download("export", { path })).text();
+  const text = await (await download("export", { path, mixed })).text();
   return text.trimEnd().split("\n").slice(1, -1).map((line) => JSON.parse(line));
 }
 
 /**
  * Returns an archive with one folder, or with one file if the node has no children.
  * @param {string} root
+ * @param {boolean} mixed
  */
-export async function archiveOf(root) {
-  const nodes = await readSubtree(root);
+export async function archiveOf(root, mixed) {
+  const nodes = await readSubtree(root, mixed);
   const parents = new Set(nodes.slice(1).map(({ path }) => parentPath(path)));
   return zip(nodes.flatMap(({ path, data, dataBase64 }) => {
     const name = root === "/" ? childPath(nameOf(root), path.slice(1)).replace(/\/$/, "") : path.slice(root.lastIndexOf("/") + 1);
@@ -74,7 +76,7 @@ export async function exportOf(files, root) {
 async function surroundings(root) {
   /** @type {(error: { code?: string }) => Promise<null> | null} */
   const ifMissing = (error) => (error.code === "NoNode" ? null : Promise.reject(error));
-  const present = await readSubtree(root).catch(ifMissing);
+  const present = await readSubtree(root, true).catch(ifMissing);
   if (present !== null) return { top: root, acl: [], present };
   for (let top = root; ; top = parentPath(top)) {
     /** @type {{ path: string, acl: import("./revive.js").Acl } | null} */

@@ -1,7 +1,7 @@
 // @ts-nocheck
 // Deletes, downloads and uploads nodes with everything below them.
 
-import { ask, askInSteps, labelled, option, pathField } from "./dialogs.js";
+import { ask, askInSteps, labelled, mixedChoice, option, pathField } from "./dialogs.js";
 import { element, saveFile } from "./dom.js";
 import { archiveOf, exportOf, OWN_VALUE } from "./folder.js";
 import { bytes, counted, shellWord, visible } from "./format.js";
@@ -62,15 +62,16 @@ const stated = () => `${bytes(subtreeLimits().bytes)} and ${counted(subtreeLimit
 /** Saves a subtree as a file. */
 export function askForDownload(path) {
   const form = element("select", {}, element("option", {}, "An export, with ACLs"), element("option", { value: "zip" }, "Plain files in a ZIP archive"));
+  const mixed = mixedChoice();
   const save = async () => {
     const name = nameOf(path).slice(0, 100);
-    if (form.value === "zip") saveFile(await archiveOf(path), `${name}.zip`);
-    else saveFile(await download("export", { path }), `${name}.jsonl`);
+    if (form.value === "zip") saveFile(await archiveOf(path, mixed.box.checked), `${name}.zip`);
+    else saveFile(await download("export", { path, mixed: mixed.box.checked }), `${name}.jsonl`);
     return true;
   };
   const text = `The file has this znode and all znodes below it, except ephemeral ones. It can have up to ${stated()}, and can contain secrets. For the value alone, use “Download value”.`;
-  const format = `An export has the format of zebu shell, with password hashes, and saves containers and TTL znodes as ordinary znodes. Plain files have only the values; that of a znode with children is in ${OWN_VALUE}.`;
-  return ask(`Download ${visible(path)}`, [element("p", {}, text), labelled("Format", form, format)], "Download", save);
+  const format = `An export has the format of zebu shell, with password hashes. Plain files have only the values; that of a znode with children is in ${OWN_VALUE}.`;
+  return ask(`Download ${visible(path)}`, [element("p", {}, text), labelled("Format", form, format), mixed.field], "Download", save);
 }
 
 /** Asks for an export or a folder, shows what importing it would do, and does so. Returns the root of what was imported, or null. */

@@ -1,6 +1,6 @@
 // Copies and moves a node with everything below it. A move to another name in the same parent renames it.
 
-import { ask, askInSteps, labelled, pathField } from "./dialogs.js";
+import { ask, askInSteps, labelled, mixedChoice, pathField } from "./dialogs.js";
 import { element } from "./dom.js";
 import { visible } from "./format.js";
 import { describePlan } from "./preview.js";
@@ -44,9 +44,10 @@ export async function askForTransfer(kind, path) {
   const { title, action, done, remark, choices } = KINDS[kind];
   const target = pathField({ required: true, value: kind === "copy" ? `${path}-copy` : path });
   const existing = element("select", {}, choices.map(([text]) => element("option", {}, text)));
+  const mixed = mixedChoice();
   const chosen = () => choices[existing.selectedIndex][1];
   /** @type {(more: object) => Promise<Plan>} */
-  const send = (more) => change("POST", kind, { path, to: target.value, ...chosen(), ...more });
+  const send = (more) => change("POST", kind, { path, to: target.value, mixed: mixed.box.checked, ...chosen(), ...more });
   /** @type {string | undefined} */
   let compared;
   const review = async () => {
@@ -56,8 +57,9 @@ export async function askForTransfer(kind, path) {
     return { content: describePlan(plan, "before", remark + later), action, style: "main" };
   };
   const fields = [
-    labelled("New path", target, "The whole path, with the znode's own name. Znodes keep their data, ACLs, versions and sequence counters. Missing parents are created, open to everybody."),
+    labelled("New path", target, "The whole path, with the znode's own name. Znodes keep their data, ACLs, kinds, versions and sequence counters. Missing parents get the ACL of their nearest ancestor."),
     labelled("If that path exists", existing),
+    ...(kind === "copy" ? [mixed.field] : []),
   ];
   // Only an overwrite can destroy what the preview has not shown, and a busy subtree would never match its preview.
   /** @type {Plan | null} */

@@ -1,5 +1,7 @@
 //! Copies, moves, and values as plain files.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use zebu_testkit::client::{Acl, Mode};
 
 use super::*;
@@ -124,14 +126,58 @@ fn remote_user_must_be_named_at_the_source_and_at_the_target_of_a_move() {
 }
 
 #[test]
-fn preview_says_that_a_container_becomes_an_ordinary_node() {
+fn copy_move_and_upload_keep_a_container() {
     let trial = Trial::start();
     trial.create("/a/box&access=open&parents=true&kind=container", "");
-    let warnings = trial.must(ALICE, Method::POST, "move?path=/a&to=/b&dryRun=true", "")["warnings"].to_string();
-    assert!(
-        warnings.contains("become ordinary znodes") && warnings.contains("/a/box"),
-        "{warnings}"
-    );
+    let export = trial.download(ALICE, "/a").1;
+    assert!(export.starts_with("{\"zebuExport\":3}\n"), "{export}");
+    for (route, target) in [
+        ("copy?path=/a&to=", "/b"),
+        ("subtree?path=", "/c"),
+        ("move?path=/a&to=", "/d"),
+    ] {
+        trial.must(ALICE, Method::POST, &format!("{route}{target}"), &export);
+        assert_eq!(
+            trial.download(ALICE, target).1.replace(&format!("\"{target}"), "\"/a"),
+            export
+        );
+    }
+}
+
+#[test]
+fn download_beside_a_writer_has_one_moment_unless_a_mixed_state_is_accepted() {
+    let trial = Trial::start();
+    let mut writer = trial.client();
+    let paths = ["/app".to_owned()]
+        .into_iter()
+        .chain((1000..3000).map(|number| format!("/app/{number}")));
+    writer
+        .must(&Op::Multi(paths.map(|path| Op::create(path, "")).collect()))
+        .unwrap();
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in (0..1_000_000).take_while(|_| !is_done.load(Ordering::Relaxed)) {
+                let sets = ["/app/1000", "/app/2999"].map(|path| Op::set(path, number.to_string(), -1));
+                writer.must(&Op::Multi(sets.into())).unwrap();
+            }
+        });
+        let (mut status, mut is_torn) = (200, false);
+        while status == 200 && !is_torn {
+            let export;
+            (status, export) = trial.download(ALICE, "/app");
+            let data = |path: &str| {
+                export
+                    .lines()
+                    .find_map(|line| line.split_once(path))
+                    .map(|(_, rest)| rest)
+            };
+            is_torn = status == 200 && data("/app/1000") != data("/app/2999");
+        }
+        let accepted = trial.download(ALICE, "/app&mixed=true").0;
+        is_done.store(true, Ordering::Relaxed);
+        assert_eq!((is_torn, status, accepted), (false, 409, 200));
+    });
 }
 
 #[test]
