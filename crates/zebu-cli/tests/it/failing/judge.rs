@@ -80,9 +80,10 @@ impl Case {
         }
         self.message_is_true(run)?;
         self.price_was_named()?;
-        // The superuser has no excuse but these. The last two mean that the work was done before.
+        // The superuser has no excuse but these. The first two ask for a choice. The last two mean that the work was done before.
         let excuses = [
             SPARED_ADVICE,
+            "Restore them too with --overwrite",
             "is ephemeral",
             "are ephemeral",
             "not empty",
