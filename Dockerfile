@@ -3,7 +3,7 @@
 #
 # `cargo xtask dist image` replaces the stages `assembled` and `system`, so the stages after them must not use RUN.
 # Podman 4.3 knows no short name `rust`, and skips a stage that only a variable names.
-ARG RUST=docker.io/library/rust:1.95-bookworm
+ARG RUST=docker.io/library/rust:1.100-bookworm
 ARG DEBIAN=docker.io/library/debian:bookworm-slim
 
 FROM ${RUST} AS assembled

@@ -20,7 +20,7 @@ jobs:
     timeout-minutes: 120
     # The suites install Debian's packages, make namespaces, and leave orphans that an init process must collect.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
       # The part `containers` mounts overlays there, which the job's own overlay cannot hold.
       volumes: [/tmp]
@@ -30,10 +30,7 @@ jobs:
           # The earlier release, from which upgrades are tested, is built from the history.
           fetch-depth: 0
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-version: 2.9.0-0
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo xtask nightly ${{ matrix.part }}
       - if: failure() || cancelled()
@@ -60,7 +57,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - run: rustup toolchain install 1.95 --profile minimal && rustup default 1.95
+      - run: rustup toolchain install 1.100 --profile minimal && rustup default 1.100
       - name: Start a server, and store a value
         run: |
           cargo build --release

@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 300
     # The images are made from the Debian packages of the system that builds them.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
@@ -37,10 +37,7 @@ jobs:
         run: |
           test "$GITHUB_REF_NAME" = "v$(cargo pkgid --package zebu-cli | sed 's/.*[#@]//')"
           grep -q "^## \[${GITHUB_REF_NAME#v}\]" CHANGELOG.md
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-version: 2.9.0-0
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - name: Install the tools
         run: |
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -73,7 +70,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
     permissions:
       attestations: write
       contents: write

@@ -21,16 +21,13 @@ jobs:
     timeout-minutes: 180
     # The suites install Debian's packages, make namespaces, and leave orphans that an init process must collect.
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v3
-        with:
-          micromamba-version: 2.9.0-0
-          init-shell: none
+      - uses: ./.github/actions/toolchains
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       # With jq, the tests of the crates also check the filters in the examples of the help pages.
       - run: apt-get update && apt-get install --yes --no-install-recommends jq

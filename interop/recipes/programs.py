@@ -74,7 +74,7 @@ def java(folder: Path, cache: Path) -> Language:
     path = f"{folder}:{jars}/*"
     options = [f"-J{option}" for option in LIGHT_JVM]
     sources = [file.name for file in folder.glob("*.java")]
-    run(folder, "javac", *options, "--release", "11", "-cp", path, *sources)
+    run(folder, "javac", *options, "--release", "25", "-cp", path, *sources)
     return lambda name: ["java", *LIGHT_JVM, "-cp", path, name[0].upper() + name[1:]]
 
 

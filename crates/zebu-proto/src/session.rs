@@ -21,7 +21,7 @@ const MASK: u64 = (1 << 48) - 1;
 pub fn password(session: SessionId) -> Password {
     let mut state = ((session.0 ^ SECRET).cast_unsigned() ^ MULTIPLIER) & MASK;
     let mut password = [0; PASSWORD_BYTES];
-    for chunk in password.chunks_exact_mut(4) {
+    for chunk in password.as_chunks_mut::<4>().0 {
         state = state.wrapping_mul(MULTIPLIER).wrapping_add(0xB) & MASK;
         chunk.copy_from_slice(&(state >> 16).to_le_bytes()[..4]);
     }

@@ -151,8 +151,8 @@ impl StatPersisted {
     pub fn digest_block(&self) -> [u8; Self::BYTES] {
         let mut block = [0; Self::BYTES];
         let longs = [self.czxid.0, self.mzxid.0, self.pzxid.0, self.ctime, self.mtime];
-        for (slot, long) in block.chunks_exact_mut(8).zip(longs) {
-            slot.copy_from_slice(&long.to_be_bytes());
+        for (slot, long) in block.as_chunks_mut().0.iter_mut().zip(longs) {
+            *slot = long.to_be_bytes();
         }
         block[40..44].copy_from_slice(&self.version.to_be_bytes());
         block[44..48].copy_from_slice(&self.cversion.to_be_bytes());

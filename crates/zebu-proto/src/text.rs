@@ -99,7 +99,7 @@ fn decode_utf16(bytes: &[u8]) -> Option<String> {
         [0, 1..=0xff, ..] => (bytes, u16::from_be_bytes),
         _ => return None,
     };
-    let units: Vec<u16> = rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
+    let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
     Some(String::from_utf16_lossy(&units))
 }
 

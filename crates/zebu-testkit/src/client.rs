@@ -393,7 +393,6 @@ fn bad(text: &str) -> io::Error {
 
 #[cfg(test)]
 mod tests {
-    use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
     use std::thread;
 

@@ -200,7 +200,7 @@ impl Learner {
     /// Makes the learner first claim a history that ends with `last`, without a promise, so that the leader testifies from
     /// its log. Works once, so that the next connection gets the tree.
     pub(crate) fn probe_log_at(&mut self, last: Zxid) {
-        self.probe = Some(last).filter(|_| !core::mem::replace(&mut self.has_probed, true));
+        self.probe = (!core::mem::replace(&mut self.has_probed, true)).then_some(last);
     }
 
     /// Lets the learner follow any epoch from `oldest` on. It gives no promise for one that is not above its

@@ -91,7 +91,7 @@ func (d *dialer) restore() {
 
 type silent struct{}
 
-func (silent) Printf(string, ...interface{}) {}
+func (silent) Printf(string, ...any) {}
 
 func (r *run) open(label string, timeout time.Duration) *client {
 	d := &dialer{open: true}
@@ -117,7 +117,7 @@ func (r *run) at(rest string) string {
 	return r.root + rest
 }
 
-func (c *client) say(format string, arguments ...interface{}) {
+func (c *client) say(format string, arguments ...any) {
 	fmt.Println(c.label + " " + fmt.Sprintf(format, arguments...))
 }
 
@@ -285,7 +285,7 @@ func (c *client) auth(scheme, secret string) {
 	c.say("auth %s %s -> %s", scheme, secret, outcome(c.conn.AddAuth(scheme, []byte(secret))))
 }
 
-func (c *client) multi(shown string, ops ...interface{}) {
+func (c *client) multi(shown string, ops ...any) {
 	results, err := c.conn.Multi(ops...)
 	c.say("multi %s -> %s", shown, outcome(err))
 	for number, result := range results {

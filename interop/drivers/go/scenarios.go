@@ -27,7 +27,7 @@ var open = zk.WorldACL(zk.PermAll)
 
 func createKinds(r *run) {
 	c := r.start()
-	for flags := int32(0); flags < 8; flags++ {
+	for flags := range int32(8) {
 		c.create(r.at("/plain"+string(rune('0'+flags))+"-"), "x", flags)
 		for _, ttl := range []time.Duration{-1 * time.Millisecond, 0, time.Hour} {
 			if flags < 5 && ttl < 0 {
@@ -76,7 +76,7 @@ func failures(r *run) {
 
 func sequential(r *run) {
 	c := r.start()
-	for turn := 0; turn < 3; turn++ {
+	for range 3 {
 		c.create(r.at("/s-"), "", zk.FlagSequence)
 		c.create(r.at("/e-"), "", zk.FlagSequence|zk.FlagEphemeral)
 	}

@@ -10,8 +10,6 @@ use super::install;
 
 pub(crate) const CARGO_DENY: Tool = Tool::new("cargo-deny", "cargo-deny=0.19.0", "--version", [0, 18]);
 pub(crate) const COSIGN: Tool = Tool::new("cosign", "cosign=3.0.4", "version", [3, 0]);
-/// Telegraf needs a newer Go than Debian 12 has.
-pub(crate) const GO: Tool = Tool::new("go", "go-nocgo=1.24", "version", [1, 24]);
 pub(crate) const MDBOOK: Tool = Tool::new("mdbook", "mdbook=0.5.2", "--version", [0, 5]);
 
 /// A program, and the package that brings it.
@@ -36,9 +34,7 @@ impl Tool {
 
     /// Returns the program in `PATH`, unless it is too old.
     pub(crate) fn in_path(&self) -> Option<PathBuf> {
-        let program = install::find(self.name)?;
-        let output = Command::new(&program).arg(self.question).output().ok()?;
-        (version_in(&String::from_utf8_lossy(&output.stdout))? >= self.oldest).then_some(program)
+        install::find(self.name).filter(|_| is_recent(self.name, self.question, self.oldest))
     }
 
     /// Installs the program unless it is there, and returns its path.
@@ -52,6 +48,12 @@ impl Tool {
             .context(format!("PATH has no {name} {major}.{minor} or later"))?
             .join(name))
     }
+}
+
+/// Returns whether `PATH` has the program in the version `oldest` or a later one. It prints its version for `question`.
+pub(crate) fn is_recent(name: &str, question: &str, oldest: [u32; 2]) -> bool {
+    let output = Command::new(name).arg(question).output();
+    output.is_ok_and(|output| version_in(&String::from_utf8_lossy(&output.stdout)) >= Some(oldest))
 }
 
 /// Returns the first `MAJOR.MINOR` in a text.

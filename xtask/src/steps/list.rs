@@ -298,7 +298,7 @@ pub const STEPS: &[Step] = &[
         what: "Prometheus scrapes an ensemble, our alert rules and Java's fire, the dashboard has data; Telegraf reads mntr; the names are those of Java 3.9",
         tier: Ci,
         seconds: 17,
-        needs: &[Need::Prometheus, Need::RecentGo],
+        needs: &[Need::Prometheus, Need::Go],
         machine: Machine::Shared("waits for alerts, which are checked once a second"),
         run: Function(metrics::run),
     },
@@ -581,7 +581,7 @@ pub const STEPS: &[Step] = &[
         what: "the crates' searches pass with new seeds, those for the commands also on Java, and zebu accepts no certificate chain that Java refuses",
         tier: Nightly(Part::Inputs),
         seconds: 363,
-        needs: &[Need::RecentJava, Need::DebianZooKeeper],
+        needs: &[Need::Java, Need::DebianZooKeeper],
         machine: Machine::Alone("keeps all cores busy"),
         run: Commands(&[
             "ZEBU_TEST_SEEDS=$SEED.. ZEBU_TEST_EFFORT=10 cargo test --workspace --locked --no-fail-fast",

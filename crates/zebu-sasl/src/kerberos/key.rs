@@ -314,7 +314,7 @@ fn chain<C: BlockCipherEncrypt, E: fmt::Debug>(cipher: &Result<C, E>, label: &[u
 fn stretch(label: &[u8; 5]) -> [u8; BLOCK_BYTES] {
     const BITS: usize = 40;
     let mut copies = [0; 5 * BLOCK_BYTES];
-    for (index, copy) in copies.chunks_exact_mut(5).enumerate() {
+    for (index, copy) in copies.as_chunks_mut::<5>().0.iter_mut().enumerate() {
         let turn = index * 13 % BITS;
         for (place, byte) in copy.iter_mut().enumerate() {
             for bit in 0..8 {

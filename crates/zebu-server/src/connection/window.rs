@@ -30,9 +30,7 @@ pub(crate) struct Window {
 impl WindowPool {
     fn draw(&self, bytes: u32, max: u64) -> bool {
         let add = |drawn: u64| Some(drawn + u64::from(bytes)).filter(|sum| bytes == 0 || *sum <= max);
-        self.drawn
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
-            .is_ok()
+        self.drawn.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 }
 

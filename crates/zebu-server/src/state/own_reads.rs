@@ -64,7 +64,7 @@ impl OwnReads {
     /// Lets as many threads build a long reply as fit into the memory for replies, and at least one.
     pub(crate) fn begin_copying(&self, reply_bytes_max: usize) -> Option<Copying<'_>> {
         let fits = |others: usize| (others < (reply_bytes_max / MULTI_READ_BYTES).max(1)).then_some(others + 1);
-        let begun = self.copying.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
+        let begun = self.copying.try_update(Ordering::Relaxed, Ordering::Relaxed, fits);
         begun.ok().map(|_| Copying(&self.copying))
     }
 

@@ -162,7 +162,7 @@ impl Shared {
             |snapshot| (snapshot != 0 && snapshot < self.last_flushed.load(Ordering::SeqCst)).then_some(0);
         let Ok(snapshot) = self
             .unpassed_snapshot
-            .fetch_update(Ordering::SeqCst, Ordering::SeqCst, take_passed)
+            .try_update(Ordering::SeqCst, Ordering::SeqCst, take_passed)
         else {
             return Ok(());
         };

@@ -11,7 +11,7 @@ use zebu_testkit::workspace::Workspace;
 use crate::harness::context::Context;
 
 /// The accessibility checker's npm package. The version is pinned because newer releases may report more problems.
-const CHECKER: &str = "axe-core@4.14.1";
+const CHECKER: &str = "axe-core@4.14.2";
 
 /// Returns the folder with Curator, the tests of the Java clients and their dependencies.
 pub(crate) fn java_client_libraries(workspace: &Workspace) -> PathBuf {
@@ -54,7 +54,7 @@ pub(super) fn copy_from_maven(
         Command::new("mvn")
             .args(["--batch-mode", "--no-transfer-progress", "--file"])
             .arg(&pom)
-            .arg("org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies")
+            .arg("org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies")
             .args([
                 "-DincludeScope=runtime".to_owned(),
                 format!("-Dzookeeper.version={}", version.number()),

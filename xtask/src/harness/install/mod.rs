@@ -20,11 +20,11 @@ pub use self::need::Need;
 use super::context::Context;
 
 /// The versions are pinned because newer releases may report more problems.
-pub(crate) const LINTERS: &[&str] = &["ruff==0.17.8", "mypy==2.5.0"];
+pub(crate) const LINTERS: &[&str] = &["ruff==0.17.9", "mypy==2.5.0"];
 /// pytest with kazoo. The step `dist` has the same packages, so they are installed only once.
-pub(crate) const PYTEST: &[&str] = &["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
+pub(crate) const PYTEST: &[&str] = &["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.9"];
 /// The second package is ClickHouse itself, of which the first accepts many releases.
-pub(crate) const CHDB: &[&str] = &["chdb==4.6.0", "chdb-core==26.11.1"];
+pub(crate) const CHDB: &[&str] = &["chdb==4.6.0", "chdb-core==26.12.0"];
 /// ClickHouse 25.8, whose library is a whole server. The module is never imported, so it needs none of its dependencies.
 pub(crate) const CLICKHOUSE: &[&str] = &["chdb==3.7.2", "--no-deps"];
 pub(crate) const ACTIONLINT: Program = Program("actionlint", "actionlint=1.7.12");

@@ -14,7 +14,7 @@ use super::{
     kernel, pypi, registry,
 };
 use crate::harness::context::Context;
-use crate::harness::tools::{CARGO_DENY, COSIGN, GO, MDBOOK, Tool};
+use crate::harness::tools::{CARGO_DENY, COSIGN, MDBOOK, Tool, is_recent};
 
 /// The releases of [`Need::MavenZooKeeper`].
 const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven396];
@@ -43,8 +43,6 @@ pub enum Need {
     CppCompiler,
     /// The Go toolchain.
     Go,
-    /// A Go toolchain that can build Telegraf.
-    RecentGo,
     /// The `ss` tool, which lists sockets.
     Iproute2,
     /// curl.
@@ -107,8 +105,6 @@ pub enum Need {
     Tunnels,
     /// Root on Debian, and micromamba, with which a suite installs its own tools.
     Installer,
-    /// A JDK that knows the current rules for certificates.
-    RecentJava,
     /// The program of the release from which upgrades are tested.
     EarlierRelease,
     /// A connection to GitHub, which has the database of advisories.
@@ -121,29 +117,28 @@ impl Need {
         match self {
             Self::Rustfmt => "rustfmt",
             Self::Clippy => "clippy",
-            Self::Java => "a JDK",
+            Self::Java => "JDK 25 or later",
             Self::DebianZooKeeper => "Debian's ZooKeeper 3.8.0",
             Self::CClient => "ZooKeeper's C client and a C compiler",
             Self::SecureClients => "OpenSSL and Debian's source of the C client",
             Self::CCompiler => "a C compiler",
             Self::CppCompiler => "a C++ compiler",
-            Self::Go => "Go",
-            Self::RecentGo => "Go 1.24",
+            Self::Go => "Go 1.27 or later",
             Self::Iproute2 => "iproute2",
             Self::Curl => "curl",
-            Self::Maven => "Maven",
+            Self::Maven => "Maven 3.10 or later",
             Self::MavenZooKeeper => "Java ZooKeeper 3.9 from Maven",
             Self::MavenZooKeeper38 => "the newest Java ZooKeeper 3.8 from Maven",
             Self::JavaClientTests => "the tests of the Java client and of Curator",
             Self::Strace => "strace, and the right to trace",
-            Self::Python => "Python 3",
+            Self::Python => "Python 3.15 or later",
             Self::PythonLinters => "ruff and mypy",
             Self::Chdb => "Python's chdb",
             Self::ClickHouse => "ClickHouse 25.8, from Python's chdb",
             Self::Kazoo => "Python's kazoo",
             Self::Kdc => "MIT's Kerberos",
             Self::Browser => "Chromium and axe-core",
-            Self::ScriptLinters => "ESLint and tsc",
+            Self::ScriptLinters => "Node.js 26 or later, with ESLint and tsc",
             Self::FirefoxAndNginx => "Firefox and nginx",
             Self::Dubbo => "Dubbo",
             Self::Prometheus => "Prometheus",
@@ -159,7 +154,6 @@ impl Need {
             Self::Namespaces => "root or user namespaces, and unshare",
             Self::Tunnels => "the right to write /dev/net/tun",
             Self::Installer => "root, apt-get and micromamba",
-            Self::RecentJava => "a JDK 17.0.21 or later",
             Self::EarlierRelease => "the earlier release, built from Git's history",
             Self::Advisories => "a connection to RustSec's database on GitHub",
         }
@@ -168,10 +162,7 @@ impl Need {
     /// Returns the name, and what brings the thing.
     pub(crate) fn advice(self) -> String {
         match (self, self.packages()) {
-            (
-                Self::Actionlint | Self::CargoDeny | Self::Helm | Self::Minio | Self::RecentGo | Self::ReleaseTools,
-                _,
-            ) => {
+            (Self::Actionlint | Self::CargoDeny | Self::Helm | Self::Minio | Self::ReleaseTools, _) => {
                 format!("{} (or micromamba, to fetch it)", self.what())
             }
             (_, []) => self.what().to_owned(),
@@ -188,7 +179,9 @@ impl Need {
         match self {
             Self::Rustfmt => answers("cargo", &["fmt", "--version"]),
             Self::Clippy => answers("cargo", &["clippy", "--version"]),
-            Self::Java => all_answer("-version", &["java", "javac"]),
+            Self::Java => ["java", "javac"]
+                .iter()
+                .all(|name| is_recent(name, "--version", [25, 0])),
             Self::DebianZooKeeper => ["zookeeper.jar", "slf4j-simple.jar"]
                 .iter()
                 .all(|jar| Path::new("/usr/share/java").join(jar).exists()),
@@ -199,14 +192,13 @@ impl Need {
                     && downloads::c_library(workspace).exists()
             }
             Self::CCompiler => answers("cc", &["--version"]),
-            Self::Go => answers("go", &["version"]),
+            Self::Go => is_recent("go", "version", [1, 27]),
             Self::CppCompiler => answers("c++", &["--version"]),
             Self::CargoDeny => has(&CARGO_DENY),
-            Self::RecentGo => has(&GO),
             Self::ReleaseTools => RELEASE_TOOLS.iter().all(has),
             Self::Iproute2 => answers("ss", &["--version"]),
             Self::Curl => find("curl").is_some(),
-            Self::Maven => answers("mvn", &["--version"]),
+            Self::Maven => is_recent("mvn", "--version", [3, 10]),
             Self::MavenZooKeeper => RELEASES_39
                 .iter()
                 .all(|version| version.maven_folder(workspace).exists()),
@@ -217,12 +209,14 @@ impl Need {
             Self::Dubbo => downloads::has_libraries(workspace, "passwords", downloads::dubbo(workspace)),
             Self::FirefoxAndNginx => exist(&["/usr/bin/firefox-esr", "/usr/sbin/nginx"]),
             Self::Strace => answers("strace", &["true"]),
-            Self::Python => answers("python3", &["-c", "import venv, ensurepip"]),
+            Self::Python => {
+                is_recent("python3", "--version", [3, 15]) && answers("python3", &["-c", "import venv, ensurepip"])
+            }
             Self::PythonLinters => is_installed(workspace, LINTERS),
             Self::Chdb => is_installed(workspace, CHDB),
             Self::ClickHouse => is_installed(workspace, CLICKHOUSE),
             Self::Kazoo => downloads::has_kazoo(workspace),
-            Self::ScriptLinters => answers("node", &["--version"]) && downloads::has_script_linters(workspace),
+            Self::ScriptLinters => is_recent("node", "--version", [26, 0]) && downloads::has_script_linters(workspace),
             Self::Browser => answers("chromium", &["--version"]) && downloads::checker(workspace).exists(),
             Self::Kdc => exist(&["/usr/sbin/krb5kdc", "/usr/sbin/kadmin.local", "/usr/bin/kinit"]),
             Self::Prometheus => all_answer("--version", &["prometheus", "promtool"]),
@@ -244,13 +238,13 @@ impl Need {
             Self::Installer => {
                 rustix::process::geteuid().is_root() && ["apt-get", "micromamba"].map(find).iter().all(Option::is_some)
             }
-            Self::RecentJava => java_version().is_some_and(|version| version.as_slice() >= &[17, 0, 21][..]),
             Self::EarlierRelease => earlier::program(workspace).exists(),
             Self::Advisories => answers("timeout", &["30", "git", "ls-remote", ADVISORIES, "HEAD"]),
         }
     }
 
     /// Returns the Debian packages that provide this requirement or are needed to install it.
+    /// Debian's toolchains are too old, so those of Java, Go, Python and Node.js have to be in `PATH`.
     pub(super) fn packages(self) -> &'static [&'static str] {
         match self {
             Self::Rustfmt
@@ -259,14 +253,24 @@ impl Need {
             | Self::CargoDeny
             | Self::Helm
             | Self::Minio
-            | Self::RecentGo
+            | Self::Java
+            | Self::Go
+            | Self::Python
+            | Self::PythonLinters
+            | Self::Chdb
+            | Self::ClickHouse
+            | Self::ScriptLinters
+            | Self::Maven
+            | Self::MavenZooKeeper
+            | Self::MavenZooKeeper38
+            | Self::JavaClientTests
+            | Self::Dubbo
             | Self::ReleaseTools
             | Self::Namespaces
             | Self::Tunnels
             | Self::Installer
             | Self::EarlierRelease
             | Self::Advisories => &[],
-            Self::RecentJava => &["openjdk-17-jdk-headless"],
             Self::Registry => &["skopeo"],
             Self::Emulator => &[
                 "qemu-system-x86",
@@ -280,7 +284,6 @@ impl Need {
             ],
             Self::Shellcheck => &["shellcheck"],
             Self::Packagers => &["dpkg", "rpm", "binutils"],
-            Self::Java => &["default-jdk-headless"],
             Self::DebianZooKeeper => &[
                 "zookeeper",
                 "zookeeper-bin",
@@ -292,60 +295,15 @@ impl Need {
             Self::SecureClients => &["dpkg-dev", "libssl-dev", "openssl", "gcc", "libc6-dev"],
             Self::CCompiler => &["gcc", "libc6-dev"],
             Self::CppCompiler => &["g++"],
-            Self::Go => &["golang-go"],
             Self::Iproute2 => &["iproute2"],
             Self::Curl => &["curl"],
             Self::Strace => &["strace"],
-            Self::Python => &["python3", "python3-venv"],
-            Self::PythonLinters | Self::Chdb | Self::ClickHouse => {
-                if answers("python3", &["-c", "import venv, ensurepip"]) {
-                    &[]
-                } else {
-                    &["python3", "python3-venv"]
-                }
-            }
-            Self::ScriptLinters => {
-                if answers("npm", &["--version"]) {
-                    &[]
-                } else {
-                    &["npm"]
-                }
-            }
-            Self::Browser => {
-                if answers("npm", &["--version"]) {
-                    &["chromium"]
-                } else {
-                    &["chromium", "npm"]
-                }
-            }
+            Self::Browser => &["chromium"],
             Self::Kdc => &["krb5-kdc", "krb5-admin-server", "krb5-user"],
             Self::FirefoxAndNginx => &["firefox-esr", "nginx"],
             Self::Prometheus => &["prometheus"],
-            Self::Maven | Self::MavenZooKeeper | Self::MavenZooKeeper38 | Self::JavaClientTests | Self::Dubbo => {
-                if answers("mvn", &["--version"]) {
-                    &[]
-                } else {
-                    &["maven"]
-                }
-            }
             // Two of the Python packages are built from source, which needs a C compiler and the Kerberos headers.
-            Self::Kazoo => {
-                if answers("python3", &["-c", "import venv, ensurepip"])
-                    && answers("cc", &["--version"])
-                    && answers("krb5-config", &["--version"])
-                {
-                    &[]
-                } else {
-                    &[
-                        "python3",
-                        "python3-venv",
-                        "python3-dev",
-                        "gcc",
-                        "libc6-dev",
-                        "libkrb5-dev",
-                    ]
-                }
-            }
+            Self::Kazoo => &["gcc", "libc6-dev", "libkrb5-dev"],
         }
     }
 }
@@ -377,7 +335,6 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
         Need::Browser => downloads::install_checker(context),
         Need::Actionlint => ACTIONLINT.install(context).map(drop),
         Need::CargoDeny => CARGO_DENY.install(context).map(drop),
-        Need::RecentGo => GO.install(context).map(drop),
         Need::ReleaseTools => RELEASE_TOOLS
             .iter()
             .try_for_each(|tool| tool.install(context).map(drop)),
@@ -394,14 +351,6 @@ fn rustup(context: &Context, component: &str) -> Result<()> {
     context.announce(&format!("rustup component {component}"));
     context.run(Command::new("rustup").args(["component", "add", component]))?;
     Ok(())
-}
-
-/// Returns the numbers of the JDK's version. `java --version` begins with a line such as `openjdk 17.0.21 2026-10-20`.
-fn java_version() -> Option<Vec<u32>> {
-    let output = Command::new("java").arg("--version").output().ok()?;
-    let text = String::from_utf8(output.stdout).ok()?;
-    let numbers = text.split_whitespace().nth(1)?.split('.');
-    Some(numbers.map_while(|number| number.parse().ok()).collect())
 }
 
 /// Returns whether the program can be started and exits successfully.

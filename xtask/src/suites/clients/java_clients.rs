@@ -405,7 +405,7 @@ impl<'a> Stage<'a> {
         command.args(self.site.prefix()).envs(self.site.environment());
         command.args(["java", "-Xmx256m"]).args(java::FAST_START);
         command.args((simple(class) == MAKES_KEYS).then_some("-XX:TieredStopAtLevel=4"));
-        command.args(Some(archive_flag).filter(|_| archive.exists() || (class, name) == TRAINING));
+        command.args((archive.exists() || (class, name) == TRAINING).then_some(archive_flag));
         command.args(properties(self.context.workspace(), self.product, &self.logs)?);
         command.args(self.site.java_options());
         command.args(

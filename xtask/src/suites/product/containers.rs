@@ -17,7 +17,7 @@ const PYTHON: &[&str] = &[
     "pure-sasl==0.6.2",
     "pytest==9.2.0",
     "pyyaml==6.0.5",
-    "ruff==0.17.8",
+    "ruff==0.17.9",
 ];
 const CLUSTER: &[&str] = &[
     "kubernetes-server=1.34.3",

@@ -21,7 +21,7 @@ use super::procfs::{Memory, settle};
 use super::report::{Better, Results};
 use super::{Bench, Seat, say, speed};
 use crate::harness::context::Context;
-use crate::harness::{install, tools};
+use crate::harness::install;
 
 const PACKAGE: &str = "etcd=3.4.16";
 /// The timeouts are the defaults, spelled out so that they appear in the results. The quota of 8 GiB suffices for long
@@ -54,7 +54,7 @@ impl Etcd {
         let version = answer.lines().find_map(|line| line.strip_prefix("etcd Version: "));
         let version = version.with_context(|| format!("{} --version names no version of etcd", program.display()))?;
         let generator = workspace.target().join("etcd-bench");
-        let mut go = Command::new(tools::GO.install(&context)?);
+        let mut go = Command::new("go");
         go.args(["build", "-o"]).arg(&generator).env("CGO_ENABLED", "0");
         context.run(go.current_dir(workspace.root().join("benches/etcd")))?;
         Ok(Self {

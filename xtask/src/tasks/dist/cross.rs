@@ -7,14 +7,13 @@ use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use super::release::{Arch, GLIBC_MINOR};
 use crate::harness::context::Context;
 use crate::harness::install;
 
-const ZIG: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.15.2"];
-const RUST_WITH_SOURCES: [&str; 2] = ["rust=1.95.0", "rust-src=1.95.0"];
+const ZIG: [&str; 2] = ["cargo-zigbuild==0.25.1", "ziglang==0.17.1"];
 /// Takes precedence over `RUSTFLAGS`, and allows spaces in paths.
 const RUSTFLAGS: &str = "CARGO_ENCODED_RUSTFLAGS";
 
@@ -64,21 +63,11 @@ fn cargo(context: &Context, verb: &str, target: &str, folder: &Path) -> Result<C
     let zig = install::pypi(context, &ZIG)?;
     let mut command = Command::new(zig.join("cargo-zigbuild"));
     command.args([verb, "--locked", "--target-dir"]).arg(folder);
-    command.env("PATH", path_with([zig.clone()])?);
+    command.env("PATH", path_with([zig])?);
     let library = context.run(Command::new("rustc").args(["--print=target-libdir", "--target", target]))?;
     if !Path::new(library.trim_end()).is_dir() {
-        let advice = format!("Rust's library for {target} is missing (`rustup target add {target}`)");
-        context.announce(&format!("{advice}; it is compiled from source"));
-        let rust = install::conda(context, &RUST_WITH_SOURCES).context(advice)?;
-        command
-            // With rustup's libraries in the path, this compiler would look for the sources in rustup's toolchain.
-            .env_remove("LD_LIBRARY_PATH")
-            // Clippy must be of the same build as the compiler.
-            .env("PATH", path_with([zig, rust.clone()])?)
-            .env("CARGO", rust.join("cargo"))
-            .env("RUSTC", rust.join("rustc"))
-            .env("RUSTC_BOOTSTRAP", "1")
-            .arg("-Zbuild-std");
+        context.announce(&format!("Rust's library for {target}, from rustup"));
+        context.run(Command::new("rustup").args(["target", "add", target]))?;
     }
     Ok(command)
 }

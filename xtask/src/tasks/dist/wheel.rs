@@ -21,7 +21,7 @@ pub(crate) fn pack(context: &Context, binary: &Binary, out: &Path) -> Result<()>
 }
 
 fn pack_as(context: &Context, binary: &Binary, project: &str, out: &Path) -> Result<()> {
-    let tools = install::pypi(context, &["wheel==0.45.1"])?;
+    let tools = install::pypi(context, &["wheel==0.48.0"])?;
     let scratch = files::scratch(context)?;
     let root = scratch.path();
     // In the name of a wheel, a dash separates the fields.

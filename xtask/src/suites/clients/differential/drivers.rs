@@ -120,7 +120,7 @@ fn c(context: &Context, source: &Path, built: &Path, site: &Site) -> Result<Driv
         return Ok(client("c", program));
     }
     let mut cc = Command::new("cc");
-    cc.args(["-std=gnu11", "-DTHREADED", "-O1", "-Wall", "-Wextra", "-Werror", "-o"])
+    cc.args(["-std=gnu23", "-DTHREADED", "-O1", "-Wall", "-Wextra", "-Werror", "-o"])
         .arg(&program);
     cc.args(sources(&source.join("c"), "c")?)
         .args(["-lzookeeper_mt", "-lpthread"]);

@@ -363,7 +363,7 @@ impl Site {
         self.write(3)?;
         self.stop_all(Stop::Term)?;
         (self.used, self.kept) = (vec![0, 1, 2], Some(index));
-        self.ledger.heard_data = Some(empty).filter(|_| self.ledger.holds[index] == Holds::All && !self.has_java());
+        self.ledger.heard_data = (self.ledger.holds[index] == Holds::All && !self.has_java()).then_some(empty);
         for first in [index, other] {
             self.start(first)?;
             self.wait(|| self.machines[first].srvr().is_some());

@@ -19,7 +19,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use self::names::{Names, Role};
 use self::prometheus::Prometheus;
 use crate::harness::context::{Context, Tally};
-use crate::harness::tools;
 use zebu_testkit::client::{Op, Session};
 use zebu_testkit::ensemble::{Ensemble, Place, Setup};
 use zebu_testkit::http;
@@ -203,7 +202,7 @@ fn lint(folder: &Path, page: &str, names: &Names) -> Result<()> {
 /// Builds the program that reads `mntr` with Telegraf's ZooKeeper plugin.
 fn build_telegraf(context: &Context, source: &Path) -> Result<PathBuf> {
     let program = context.workspace().target().join("xtask").join("telegraf-zookeeper");
-    let mut command = Command::new(tools::GO.install(context)?);
+    let mut command = Command::new("go");
     command.args(["build", "-o"]).arg(&program).arg(".").current_dir(source);
     context.run(&mut command)?;
     Ok(program)

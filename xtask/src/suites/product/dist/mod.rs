@@ -18,7 +18,7 @@ use crate::tasks::dist::training::{self, Extent};
 use crate::tasks::dist::{Arch, Binary, Kind, Programs, cross, files, or_all, tools};
 
 const KINDS: [Kind; 5] = [Kind::Binary, Kind::Deb, Kind::Rpm, Kind::Wheel, Kind::Manual];
-const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.8"];
+const PYTHON: [&str; 4] = ["kazoo==2.11.0", "mypy==2.5.0", "pytest==9.2.0", "ruff==0.17.9"];
 
 /// Options of `cargo xtask dist-test`.
 #[derive(clap::Args)]

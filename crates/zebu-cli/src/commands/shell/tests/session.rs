@@ -236,9 +236,9 @@ fn session_of_zk_cli_outlives_the_shell_unless_it_is_closed() {
         let servers = Servers::parse(&server.server.client_address().to_string()).unwrap();
         super::super::batch::run(SETTINGS, servers, Format::ZkCli, &mut lines).unwrap()
     };
-    run(b"create -e /left\n");
-    run(b"create -e /closed\nclose\n");
-    run(b"create -e /quit\nquit\n");
+    _ = run(b"create -e /left\n");
+    _ = run(b"create -e /closed\nclose\n");
+    _ = run(b"create -e /quit\nquit\n");
     assert_eq!(server.shell().ok("ls /"), "[left, zookeeper]\n");
 }
 
