@@ -48,6 +48,7 @@ while [ $# -gt 0 ]; do
   shift
 done
 
+case "${myid#-}" in *[!0-9]*) fail "--myid must be a number, not $myid" ;; esac
 [ -e "$ZOOCFG" ] || fail "Unable to find config file at $ZOOCFG"
 data="$(value dataDir "$ZOOCFG")"
 log="$(value dataLogDir "$ZOOCFG")"
@@ -60,6 +61,12 @@ elif [ -d "$data/version-2" ]; then
 elif [ -n "$log" ] && [ -d "$log/version-2" ]; then
   fail "ZooKeeper txnlog directory already exists at $log (or use --force to force re-initialization)"
 fi
+
+# A running server would go on acknowledging writes to the removed files.
+for folder in "$data" ${log:+"$log"}; do
+  flock --nonblock --conflict-exit-code 75 3 2>/dev/null 3<"$folder/version-2/zebu.lock"
+  [ $? != 75 ] || fail "A server is running on $folder. Stop it first"
+done
 
 # The directories themselves may be mount points, so only their contents are removed.
 for folder in "$data" ${log:+"$log"}; do

@@ -92,10 +92,10 @@ impl Nodes {
         self.len() * per_node + self.heap.used_bytes() + self.values.bytes + self.values.bytes / 8
     }
 
-    /// Returns the number of descendants of the node in slot `top`. A child always has a higher slot number than its
-    /// parent, so one pass over the slots after `top` finds them all. The pass is fast, because slots are contiguous in
-    /// memory.
-    pub(crate) fn count_below(&self, top: Slot) -> usize {
+    /// Returns the number of descendants of the node in slot `top` for which `counts` holds. A child always has a higher
+    /// slot number than its parent, so one pass over the slots after `top` finds them all. The pass is fast, because slots
+    /// are contiguous in memory.
+    pub(crate) fn count_below(&self, top: Slot, counts: impl Fn(Slot) -> bool) -> usize {
         const BITS: u32 = u64::BITS;
         // A bitmap of the nodes known to be in the subtree, initially only `top`. Bit `i` represents slot `top + i`.
         let mut family = alloc::vec![0_u64; (self.end() - top).div_ceil(BITS) as usize];
@@ -108,7 +108,7 @@ impl Nodes {
             let (at, parent) = (slot - top, parent - top);
             if family[(parent / BITS) as usize] >> (parent % BITS) & 1 == 1 {
                 family[(at / BITS) as usize] |= 1 << (at % BITS);
-                count += 1;
+                count += usize::from(counts(slot));
             }
         }
         count

@@ -307,15 +307,27 @@ impl Tree {
         if top == ROOT {
             return Some(self.nodes.len() - 1);
         }
+        Some(self.count_below(top, |_| true))
+    }
+
+    /// Like [`Tree::descendants`], but leaves out ephemeral nodes.
+    #[must_use]
+    pub fn lasting_descendants(&self, path: &str) -> Option<usize> {
+        let owner = |slot| self.settings.owner_rules.owner(self.nodes.stat(slot).ephemeral_owner);
+        Some(self.count_below(self.find(path)?, |slot| !matches!(owner(slot), Owner::Session(_))))
+    }
+
+    fn count_below(&self, top: Slot, counts: impl Fn(Slot) -> bool) -> usize {
         // Count a small subtree by walking it, at about 85 ns per node in a large tree. For a large subtree, a
         // sequential scan of the node storage is faster: it also visits unrelated nodes, but takes only 2 ns per node.
         const FEW: usize = 10_000;
-        let few = self.subtree(top).take(FEW).count();
-        Some(if few < FEW {
-            few - 1
-        } else {
-            self.nodes.count_below(top)
-        })
+        let walk = self.subtree(top).skip(1).take(FEW);
+        match walk.fold((0, 0), |(all, counted), slot| {
+            (all + 1, counted + usize::from(counts(slot)))
+        }) {
+            (..FEW, counted) => counted,
+            _ => self.nodes.count_below(top, counts),
+        }
     }
 
     /// Returns the paths of the containers and TTL nodes that have expired.

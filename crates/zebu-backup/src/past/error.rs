@@ -157,14 +157,6 @@ pub enum Warning {
     UnknownCounters(String),
 }
 
-impl Warning {
-    /// Returns whether transactions that the source should have cannot be read.
-    #[must_use]
-    pub const fn is_damage(&self) -> bool {
-        matches!(self, Self::Log(_) | Self::Part(_) | Self::NoLog(_))
-    }
-}
-
 /// Describes an error without the store's advice, which is about starting a server.
 fn without_remedy(error: &StoreError) -> String {
     match error {

@@ -157,7 +157,15 @@ impl Source {
     pub fn load(&self, moment: Moment) -> Result<Loaded, PastError> {
         let report = &*self.report;
         match (&self.kind, moment) {
-            (Kind::Backup(archive), _) => Reader::new(archive, &self.report).load(moment),
+            (Kind::Backup(archive), _) => {
+                let mut loaded = Reader::new(archive, &self.report).load(moment)?;
+                if moment == Moment::Latest {
+                    loaded
+                        .warnings
+                        .extend(archive.unlisted_parts()?.into_iter().map(Warning::Part));
+                }
+                Ok(loaded)
+            }
             (Kind::Remains(files, why), Moment::Zxid(zxid)) => {
                 let mut loaded = files.load(Some(zxid), report)?;
                 loaded.warnings.push(Warning::Part(why.clone()));

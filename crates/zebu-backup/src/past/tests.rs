@@ -162,7 +162,14 @@ fn history(dir: &Path, path: &str) -> String {
                 format!("{:?}", change.kind).split('(').next().unwrap(),
                 change.path
             )),
-            Listed::Warning(warning) => words.push(if warning.is_damage() { "damage" } else { "gap" }.into()),
+            Listed::Warning(warning) => words.push(
+                if matches!(warning, Warning::Gap { .. }) {
+                    "gap"
+                } else {
+                    "damage"
+                }
+                .into(),
+            ),
         }
         ControlFlow::<()>::Continue(())
     });

@@ -93,6 +93,10 @@ pub enum SaveError {
     OtherPlace { target: Target, place: String },
     #[error("stopped before anything was saved")]
     Stopped,
+    #[error(
+        "stopped without contact to the servers, so the backup may lack their newest writes; `zebu backup list` shows its end"
+    )]
+    Behind,
 }
 
 /// Maximum length of a transaction or a node. The servers' `jute.maxbuffer` is often unknown on the backup's machine.

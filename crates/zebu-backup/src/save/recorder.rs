@@ -148,6 +148,9 @@ impl<'s> Recorder<'s> {
             }
             self.commit()?;
             self.replace_lost_part()?;
+            if self.newest().is_some() && self.current_ms <= stopped_ms {
+                return Err(SaveError::Behind);
+            }
         } else if self.is_live
             && (self.writer.needs_part() || self.newest().is_some_and(|part| part.first != part.last))
         {

@@ -1,7 +1,6 @@
 //! `zebu bench`: measures the rate and the latency of any ZooKeeper.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
 use std::process::{self, ExitCode};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -17,6 +16,7 @@ use zebu_proto::ErrorCode;
 
 use crate::common::exit_codes::{self, Failure, INVALID_ARGUMENTS};
 use crate::common::options::{self, SessionOptions};
+use crate::common::output::print;
 use crate::common::servers::ServerOption;
 use crate::common::text::say;
 use crate::common::{json, processes};
@@ -138,12 +138,12 @@ impl Bench {
             return Err(not_created(&area, &error));
         }
         let mut outcomes = Vec::new();
-        let measured = self.measure_all(&loads, &control, &mut outcomes);
+        let mut measured = self.measure_all(&loads, &control, &mut outcomes);
         let removed = remove(&area);
         if self.json && measured.is_ok() {
             let is_complete = outcomes.len() == loads.len();
             let result = serde_json::json!({ "servers": named.text, "complete": is_complete, "results": outcomes });
-            print(&json::escaped(result));
+            measured = print(json::escaped(result)).map(drop);
         }
         if let (Err(failure), Err(_)) = (&measured, &removed) {
             say("bench", &failure.text);
@@ -193,12 +193,12 @@ impl Bench {
             let outcome = measured.map_err(|error| failed(load, &error))?;
             if !self.json {
                 if outcomes.is_empty() {
-                    print(&row([
+                    print(row([
                         "load", "clients", "ops/s", "p50 ms", "p99 ms", "p99.9 ms", "max ms",
                     ]
-                    .map(String::from)));
+                    .map(String::from)))?;
                 }
-                print(&row(cells(&outcome)));
+                print(row(cells(&outcome)))?;
             }
             outcomes.push(outcome);
         }
@@ -323,9 +323,4 @@ fn row([load, figures @ ..]: [String; 7]) -> String {
         let _ = write!(line, " {figure:>10}");
         line
     })
-}
-
-fn print(line: &str) {
-    // Ignore errors: the node must be removed even if nobody reads the output.
-    let _ = writeln!(io::stdout(), "{line}");
 }

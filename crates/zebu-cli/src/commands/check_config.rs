@@ -1,7 +1,6 @@
 //! `zebu check-config`: explains a configuration file line by line, and checks whether a server would start with it.
 
 use std::fmt::Write as _;
-use std::io::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -13,6 +12,7 @@ use crate::common::exit_codes;
 use crate::common::json::escaped;
 use crate::common::log::Written;
 use crate::common::options::{Defines, Outcome, ReportOptions};
+use crate::common::output;
 use crate::common::temporary;
 use crate::common::text::one_line;
 
@@ -63,10 +63,7 @@ impl CheckConfig {
             true => checked.json(self.report.quiet),
             false => checked.text(self.report.quiet),
         };
-        // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
-        // still correct.
-        let _ = io::stdout().write_all(text.as_bytes());
-        ExitCode::from(checked.outcome(self.report.strict) as u8)
+        output::conclude(text.as_bytes(), checked.outcome(self.report.strict) as u8)
     }
 }
 

@@ -1,6 +1,6 @@
 //! `zebu word`: sends a single four-letter command. This is useful for scripts on machines without `nc`.
 
-use std::io::{self, Write as _};
+use std::io;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -8,6 +8,7 @@ use zebu_client::words;
 
 use crate::common::exit_codes::{Failure, fail};
 use crate::common::options;
+use crate::common::output;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::{Named, ServerOption};
 
@@ -39,14 +40,7 @@ pub(crate) struct Word {
 impl Word {
     pub(crate) fn run(&self) -> ExitCode {
         match self.answer() {
-            Ok(text) => {
-                // Ignore write errors, so that a closed output stream does not change the exit code.
-                let _ = io::stdout().write_all(&text);
-                match words::is_refusal(&String::from_utf8_lossy(&text)) {
-                    true => ExitCode::FAILURE,
-                    false => ExitCode::SUCCESS,
-                }
-            }
+            Ok(text) => output::conclude(&text, u8::from(words::is_refusal(&String::from_utf8_lossy(&text)))),
             Err(failure) => fail(failure.code, failure.text),
         }
     }

@@ -12,6 +12,7 @@ pub(crate) mod log;
 pub(crate) mod memory;
 pub(crate) mod new_acl;
 pub(crate) mod options;
+pub(crate) mod output;
 pub(crate) mod path;
 pub(crate) mod processes;
 pub(crate) mod protection;

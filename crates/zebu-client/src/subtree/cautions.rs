@@ -20,6 +20,7 @@ pub fn of(plan: &Plan) -> impl Iterator<Item = String> {
         named(plan.unverified_creates()).map(|named| format!("these znodes exist after a transaction without an answer, but cannot be read: {named}. If another client created one in between, it has that client's data")),
         named(plan.masked()).map(|named| format!("the server hides the password hashes in the ACLs of these znodes, so they may differ from the source: {named}. A login with the admin permission can compare them")),
         named(plan.blocked()).map(|named| format!("these znodes are NOT written, because they are ephemeral in the target or lie below such a znode: {named}")),
+        named(plan.of_other_kind()).map(|named| format!("these existing znodes keep their kind (ordinary, container or TTL), which is not that of the source: {named}")),
         named(plan.possible_loans()).map(|named| format!("the ACL of these kept znodes has a cdwa entry that the source lacks: {named}. If an unfinished run has created them, remove that entry with setAcl once all is written")),
     ];
     warnings.into_iter().flatten()

@@ -38,7 +38,7 @@ pub use sequence::{is_sequential, sequence_number};
 pub use walk::{Entry, Reads, Walk};
 
 /// The subtree in which servers keep their configuration and quotas.
-const RESERVED: &str = "/zookeeper";
+pub const RESERVED: &str = "/zookeeper";
 
 /// What a copy keeps of a node. Times, zxids and the ACL version cannot be set by a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -166,6 +166,9 @@ pub enum SubtreeError {
     /// A move would take a node from its session, or would have to write to such a node.
     #[error("{0} is ephemeral, and belongs to its session")]
     Ephemeral(String),
+    /// The server would delete the only copy of a moved node.
+    #[error("{0} is a container or a TTL znode, unlike its source, so the moved data would expire; delete it first")]
+    Expires(String),
     /// One of source and target contains the other.
     #[error("{0} and {1} overlap")]
     Overlap(String, String),

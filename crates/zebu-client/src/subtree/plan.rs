@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::iter;
 
-use zebu_proto::client::{Request, response};
+use zebu_proto::client::{Request, kind, response};
 use zebu_proto::jute::DecodeError;
 use zebu_proto::{Acl, AclList, ErrorCode, Owner, Perms, SessionId, Stat, Zxid, path};
 
@@ -121,6 +121,8 @@ pub(super) struct Item {
     is_lost: bool,
     /// Whether the node exists with data that is not empty, and may not be that of the source.
     pub(super) has_own_data: bool,
+    /// The node's kind on the server, if the server shows it and it is not that of the source.
+    pub(super) other_kind: Option<Owner>,
     /// Whether the server hides password hashes in the node's ACL.
     is_masked: bool,
     /// Whether the node was missing after a create without an answer.
@@ -137,6 +139,8 @@ pub(super) struct Found {
     data: Option<Option<Vec<u8>>>,
     acl: Option<Vec<Acl>>,
     stat: Option<Stat>,
+    /// Also `None` if the server does not show kinds.
+    kind: Option<Owner>,
 }
 
 impl Found {
@@ -337,6 +341,14 @@ impl Plan {
             .map(|item| item.node.path.as_str())
     }
 
+    /// Returns the existing nodes that have another kind than in the source. No write changes the kind of a znode.
+    pub fn of_other_kind(&self) -> impl Iterator<Item = &str> {
+        let items = self.items[self.ancestors..].iter();
+        items
+            .filter(|item| item.other_kind.is_some() && item.action != Action::Ephemeral)
+            .map(|item| item.node.path.as_str())
+    }
+
     /// Returns the nodes whose ACLs count as equal, although their password hashes could not be compared.
     pub fn masked(&self) -> impl Iterator<Item = &str> {
         let equal = |item: &&Item| matches!(item.action, Action::Same | Action::Update { acl: false, .. });
@@ -371,6 +383,10 @@ impl Plan {
             requests.push(Request::GetAcl { path: path.into() });
             requests.push(Request::Exists {
                 path: path.into(),
+                watch: false,
+            });
+            requests.push(Request::GetData {
+                path: kind::question(path).into(),
                 watch: false,
             });
         }
@@ -422,6 +438,9 @@ impl Plan {
         }
         item.may_be_lent = shown.is_some_and(|shown| access::may_have_loan(shown, &item.node.acl));
         item.is_masked = shown.is_some_and(|shown| shown.iter().any(acl::is_masked));
+        item.other_kind = found
+            .and_then(|found| found.kind)
+            .filter(|kind| *kind != item.node.owner);
         item.has_own_data = found.is_some_and(|found| found.has_own_data(&item.node));
         let hides_data = item.has_own_data && item.action == Action::Update { data: true, acl: true };
         item.interim_acl = hides_data
@@ -462,6 +481,7 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
         may_be_lent: false,
         is_lost: false,
         has_own_data: false,
+        other_kind: None,
         is_masked: false,
         is_repeated: false,
         is_unverified: false,
@@ -471,13 +491,16 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
     Ok(iter::zip(nodes, parents).map(item).collect())
 }
 
-/// Decodes the answers to getData, getACL and exists. Each needs other permissions, depending on the release.
-fn found([data, acl, stat]: &[Answer; 3]) -> Result<Found, ClientError> {
+/// Decodes the answers to getData, getACL, exists and the question for the kind. Each needs other permissions, depending
+/// on the release.
+fn found([data, acl, stat, kind]: &[Answer; 4]) -> Result<Found, ClientError> {
     let (acl, stat_of_acl) = if_permitted(acl, response::acl)?.unzip();
+    let kind = kind.as_deref().ok().map(response::data).transpose()?;
     Ok(Found {
         data: if_permitted(data, response::data)?.map(|(data, _)| data),
         acl,
         stat: if_permitted(stat, response::stat)?.or(stat_of_acl),
+        kind: kind.and_then(|(data, _)| kind::decode(&data.unwrap_or_default())),
     })
 }
 
@@ -515,6 +538,7 @@ mod tests {
                 data: None,
                 acl: shown.cloned(),
                 stat: None,
+                kind: None,
             };
             assert_eq!(found.may_have_acl_of(&node), expected, "{wanted:?}, {shown:?}");
         }

@@ -4,24 +4,34 @@
 //! all had these values at once. Ephemeral znodes do not count.
 //!
 //! A parent whose children have come and gone needs more, because a Stat does not show whether they were ephemeral. An
-//! item that hops between two queues could be missed in both. So there must also be a moment at which all such parents
-//! have no other children than the known ones and ephemeral ones. Another look at all znodes then shows that they, and
-//! the children of all other parents, have lasted until that moment.
+//! item that hops between two queues could be missed in both. So the server must also count, at one moment, as many
+//! znodes as were read. Another look at all of them then shows that these were the ones that it has counted.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::iter;
 
-use zebu_proto::client::{Request, response};
+use zebu_proto::client::{Request, lasting, response};
 use zebu_proto::{Stat, path};
 
-use super::{SubtreeError, is_reserved};
+use super::{RESERVED, SubtreeError, is_reserved};
 use crate::{Client, ClientError, child_path};
 
-/// How often the parents are listed in search of that moment.
-const ATTEMPTS_MAX: u32 = 50;
-/// How often that search starts again because the children of yet another parent have changed.
-const LOOKS_MAX: u32 = 16;
+/// How often the subtree is counted before the next look at all znodes.
+const COUNTS_MAX: u32 = 20;
+const LOOKS_MAX: u32 = 4;
 const LOOKED_AT_ONCE: usize = 4096;
+
+/// How many znodes were below a root at one moment. `/zookeeper` is left out of `/`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Count {
+    /// Without the ephemeral znodes.
+    Lasting(usize),
+    /// With them, because the server cannot leave them out.
+    All(usize),
+}
+
+/// The names of a znode's children, with its Stat. `None` if the znode is missing or hidden.
+pub type Listing = Option<(Vec<String>, Stat)>;
 
 /// A tree that other clients may change. Each method looks at the paths in their order.
 pub trait LiveTree {
@@ -31,11 +41,11 @@ pub trait LiveTree {
     /// If the tree cannot be reached.
     fn stats(&self, paths: &[&str]) -> Result<Vec<Option<Stat>>, ClientError>;
 
-    /// Like [`LiveTree::stats`], with the names of the children.
+    /// Lists the parents, and then counts below `root`. There is no count if the root is missing or hidden.
     ///
     /// # Errors
     /// If the tree cannot be reached.
-    fn lists(&self, paths: &[&str]) -> Result<Vec<Option<(Vec<String>, Stat)>>, ClientError>;
+    fn census(&self, parents: &[&str], root: &str) -> Result<(Vec<Listing>, Option<Count>), ClientError>;
 }
 
 impl LiveTree for Client {
@@ -50,15 +60,26 @@ impl LiveTree for Client {
             .collect()
     }
 
-    fn lists(&self, paths: &[&str]) -> Result<Vec<Option<(Vec<String>, Stat)>>, ClientError> {
-        let requests = paths.iter().map(|path| Request::GetChildren2 {
+    fn census(&self, parents: &[&str], root: &str) -> Result<(Vec<Listing>, Option<Count>), ClientError> {
+        let lists = parents.iter().map(|path| Request::GetChildren2 {
             path: (*path).into(),
             watch: false,
         });
-        let answers = self.call_all(&Vec::from_iter(requests))?.into_iter();
-        answers
-            .map(|answer| Ok(answer.ok().map(|body| response::children(&body)).transpose()?))
-            .collect()
+        let tops = Vec::from_iter(iter::once(root).chain((root == "/").then_some(RESERVED)));
+        let counted = tops.iter().flat_map(|top| [(*top).to_owned(), lasting::question(top)]);
+        let counts = counted.map(|path| Request::GetAllChildrenNumber { path: path.into() });
+        let answers = self.call_all(&Vec::from_iter(lists.chain(counts)))?;
+        let (lists, counts) = answers.split_at(parents.len());
+        let lists = lists
+            .iter()
+            .map(|list| list.as_deref().ok().map(response::children).transpose());
+        let number = |index: usize| {
+            let number = response::all_children_number(counts.get(index)?.as_deref().ok()?);
+            usize::try_from(number.ok()?).ok()
+        };
+        let below = |index| number(index)?.checked_sub(number(index + 2).map_or(0, |reserved| reserved + 1));
+        let count = below(1).map(Count::Lasting).or_else(|| below(0).map(Count::All));
+        Ok((lists.collect::<Result<_, _>>()?, count))
     }
 }
 
@@ -117,90 +138,72 @@ impl FirstLook {
 
     /// Checks the parents whose children have changed. Every znode must have had its second look.
     pub(super) fn settle(&mut self, tree: &dyn LiveTree) -> Result<(), SubtreeError> {
-        let mut settled = BTreeSet::new();
-        for _ in 0..LOOKS_MAX {
-            if self.stirred.len() == settled.len() {
-                return Ok(());
-            }
-            settled.clone_from(&self.stirred);
-            self.find_moment(tree)?;
-            self.look_again(tree)?;
-        }
-        let unsettled = self.stirred.difference(&settled).next();
-        unsettled.map_or(Ok(()), |index| {
-            Err(SubtreeError::Unsteady(self.znodes[*index].0.clone()))
-        })
-    }
-
-    fn find_moment(&self, tree: &dyn LiveTree) -> Result<(), SubtreeError> {
-        let stirred = self.stirred.iter().map(|index| self.znodes[*index].0.as_str());
-        let mut parents: HashMap<&str, Children<'_>> = stirred.map(|path| (path, Children::default())).collect();
-        for (child, stat) in self.znodes.iter().skip(1) {
-            match parents.get_mut(path::event_parent(child)) {
-                Some(children) if is_ephemeral(stat) => children.has_ephemeral = true,
-                Some(children) => _ = children.lasting.insert(child.as_str()),
-                None => {}
-            }
-        }
-        let mut obstacle = None;
-        for _ in 0..ATTEMPTS_MAX {
-            obstacle = find_obstacle(tree, &mut parents)?;
-            if obstacle.is_none() {
-                break;
-            }
-        }
-        obstacle.map_or(Ok(()), |path| Err(SubtreeError::Unsteady(path)))
-    }
-}
-
-/// What is known of the children of a parent.
-#[derive(Default)]
-struct Children<'a> {
-    /// The paths of those that were read, and are not ephemeral.
-    lasting: HashSet<&'a str>,
-    has_ephemeral: bool,
-}
-
-impl Children<'_> {
-    /// Returns whether a child that was gone before its Stat could be read counts as ephemeral. A busy lock always has
-    /// such a child, for a client that is far enough away.
-    fn are_all_ephemeral(&self) -> bool {
-        self.has_ephemeral && self.lasting.is_empty()
-    }
-}
-
-/// Lists the parents once more. Returns a znode that leaves a doubt, and fails for one that leaves none.
-fn find_obstacle(
-    tree: &dyn LiveTree,
-    parents: &mut HashMap<&str, Children<'_>>,
-) -> Result<Option<String>, SubtreeError> {
-    let paths = Vec::from_iter(parents.keys().copied());
-    // Lists that are the same in two rounds were all so between the rounds.
-    let rounds = tree.lists(&paths.repeat(2))?;
-    let (before, after) = rounds.split_at(paths.len());
-    let (mut moving, mut others) = (Vec::new(), Vec::new());
-    for (parent, lists) in iter::zip(paths, iter::zip(before, after)) {
-        let (Some((_, earlier)), Some((names, stat))) = lists else {
-            return Err(SubtreeError::Unsteady(parent.to_owned()));
+        let Some(&suspect) = self.stirred.first() else {
+            return Ok(());
         };
-        let children = names.iter().map(|name| child_path(parent, name));
-        let is_known =
-            |child: &String| parents[parent].lasting.contains(child.as_str()) || parent == "/" && is_reserved(child);
-        others.extend(children.filter(|child| !is_known(child)));
-        moving.extend((earlier.cversion != stat.cversion).then_some(parent));
-    }
-    let mut vanished = Vec::new();
-    for (stat, child) in iter::zip(tree.stats(&Vec::from_iter(others.iter().map(String::as_str)))?, &others) {
-        match stat.zip(parents.get_mut(path::event_parent(child))) {
-            Some((stat, children)) if is_ephemeral(&stat) => children.has_ephemeral = true,
-            Some(_) => return Err(SubtreeError::Unsteady(child.clone())),
-            None => vanished.push(path::event_parent(child)),
+        for _ in 0..LOOKS_MAX {
+            let resting = self.resting_ephemerals();
+            let count = self.find_moment(tree, resting)?;
+            self.look_again(tree)?;
+            match count {
+                Some(Count::Lasting(_)) => return Ok(()),
+                Some(Count::All(_)) if self.resting_ephemerals() == resting => return Ok(()),
+                _ => {}
+            }
         }
+        Err(SubtreeError::Unsteady(self.znodes[suspect].0.clone()))
     }
-    let mut doubtful = moving.into_iter().chain(vanished);
-    Ok(doubtful
-        .find(|parent| !parents[parent].are_all_ephemeral())
-        .map(str::to_owned))
+
+    fn stirred_paths(&self) -> impl Iterator<Item = &str> {
+        self.stirred.iter().map(|index| self.znodes[*index].0.as_str())
+    }
+
+    /// Counts the ephemeral znodes whose parents have had the same children from the first look to the latest.
+    fn resting_ephemerals(&self) -> usize {
+        let stirred = HashSet::<&str>::from_iter(self.stirred_paths());
+        let ephemerals = self.znodes.iter().filter(|(_, stat)| is_ephemeral(stat));
+        ephemerals
+            .filter(|(path, _)| !stirred.contains(path::event_parent(path)))
+            .count()
+    }
+
+    /// Returns a count that leaves no room for an unknown znode, unless that is ephemeral.
+    fn find_moment(&self, tree: &dyn LiveTree, resting: usize) -> Result<Option<Count>, SubtreeError> {
+        let (root, parents) = (self.znodes[0].0.as_str(), Vec::from_iter(self.stirred_paths()));
+        let lasting = self.znodes[1..].iter().filter(|(_, stat)| !is_ephemeral(stat));
+        let known = HashSet::<&str>::from_iter(lasting.map(|(path, _)| path.as_str()));
+        for _ in 0..COUNTS_MAX {
+            let (lists, count) = tree.census(&parents, root)?;
+            if count == Some(Count::Lasting(known.len())) {
+                return Ok(count);
+            }
+            let mut others = Vec::new();
+            for (parent, list) in iter::zip(&parents, lists) {
+                let (names, stat) = list.ok_or_else(|| SubtreeError::Unsteady((*parent).to_owned()))?;
+                let children = names.iter().map(|name| child_path(parent, name));
+                let is_known = |child: &String| known.contains(child.as_str()) || root == "/" && is_reserved(child);
+                others.extend(
+                    children
+                        .filter(|child| !is_known(child))
+                        .map(|child| (child, stat.pzxid)),
+                );
+            }
+            let stats = tree.stats(&Vec::from_iter(others.iter().map(|(path, _)| path.as_str())))?;
+            let mut ephemerals = resting;
+            for ((child, listed), stat) in iter::zip(others, stats) {
+                match stat {
+                    // It is the znode that was listed before the count, and so it was counted.
+                    Some(stat) if is_ephemeral(&stat) => ephemerals += usize::from(stat.czxid <= listed),
+                    Some(_) => return Err(SubtreeError::Unsteady(child)),
+                    None => {}
+                }
+            }
+            if count == Some(Count::All(known.len() + ephemerals)) {
+                return Ok(count);
+            }
+        }
+        Ok(None)
+    }
 }
 
 const fn is_ephemeral(stat: &Stat) -> bool {

@@ -9,7 +9,7 @@ use core::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
 use zebu_proto::client::{
     AddWatchMode, EventType, LostWatch, LostWatches, LostWatchesPosition, MultiHeader, ReadRequest, ReplyHeader,
-    Request, WatcherType, kind,
+    Request, WatcherType, kind, lasting,
 };
 use zebu_proto::jute::{DecodeError, Write};
 use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, Zxid};
@@ -350,6 +350,11 @@ impl Replica {
                     node.encode_children(out, self.list_cache_bytes());
                     node.stat().encode(out);
                 });
+            }
+            Request::GetAllChildrenNumber { path } if let Some(subject) = lasting::subject(path) => {
+                self.readable(reader, subject)?;
+                let count = self.tree.lasting_descendants(subject).unwrap_or(0);
+                out.reply(ok, |out| out.length(count));
             }
             Request::GetAllChildrenNumber { path } => {
                 self.readable(reader, path)?;

@@ -14,6 +14,7 @@ mod frame;
 mod head;
 pub mod keeper;
 pub mod kind;
+pub mod lasting;
 mod lost_watches;
 mod multi;
 pub mod raise;

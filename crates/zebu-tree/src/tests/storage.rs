@@ -44,7 +44,11 @@ fn descendants_counted_by_slot_match_a_walk() {
     let end = tree.nodes.end();
     assert!(end > 2048, "{end}");
     for slot in (0..end).filter(|slot| tree.nodes.contains(*slot)) {
-        assert_eq!(tree.nodes.count_below(slot), tree.subtree(slot).count() - 1, "{slot}");
+        assert_eq!(
+            tree.nodes.count_below(slot, |_| true),
+            tree.subtree(slot).count() - 1,
+            "{slot}"
+        );
     }
 }
 

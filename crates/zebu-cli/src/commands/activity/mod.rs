@@ -8,7 +8,6 @@ mod screen;
 mod top;
 mod who;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use zebu_client::Servers;
@@ -19,6 +18,7 @@ use zebu_proto::{Secret, Sid};
 
 use crate::common::exit_codes::{Codes, Failure, INVALID_ARGUMENTS, fail};
 use crate::common::options;
+use crate::common::output::print;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::ServerOption;
 
@@ -43,8 +43,8 @@ impl Command {
 
 /// The exit codes of `zebu top`.
 pub(crate) const TOP_CODES: &Codes = &[
-    (0, "at least one server has answered"),
-    (1, "no server has answered"),
+    (0, "every server has answered, or you have left the live view"),
+    (1, "a server has not answered"),
     INVALID_ARGUMENTS,
 ];
 
@@ -151,13 +151,4 @@ fn one_line(text: &str) -> String {
 /// Formats a value that may be unknown.
 fn cell(value: Option<impl ToString>) -> String {
     value.map_or_else(|| "-".to_owned(), |value| one_line(&value.to_string()))
-}
-
-/// Prints `text` and a line break. Returns whether somebody still reads the output.
-fn print(text: &str) -> Result<bool, Failure> {
-    match writeln!(io::stdout(), "{text}") {
-        Ok(()) => Ok(true),
-        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
-        Err(error) => Err(Failure::of_server(format!("cannot write the output: {error}"))),
-    }
 }

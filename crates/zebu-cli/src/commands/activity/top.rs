@@ -90,7 +90,13 @@ impl Top {
             thread::sleep(interval);
             report = meter.measure();
         }
-        Ok(())
+        match report.servers.iter().find(|server| server.role.is_none()) {
+            Some(silent) => Err(Failure::of_server(format!(
+                "the report is incomplete, because {} has not answered",
+                silent.address
+            ))),
+            None => Ok(()),
+        }
     }
 
     fn is_live(&self) -> bool {

@@ -4,7 +4,6 @@ mod check;
 mod save;
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -15,6 +14,7 @@ use zebu_proto::Zxid;
 
 use crate::common::date;
 use crate::common::exit_codes::{self, Codes, Failure, INVALID_ARGUMENTS};
+use crate::common::output;
 
 pub(crate) const CODES: &Codes = &[
     (
@@ -79,14 +79,8 @@ fn failed(error: impl Display) -> Failure {
     Failure::of_server(error.to_string())
 }
 
-/// Prints a line. A closed pipe is no failure, so that the exit code still describes the backup.
 fn print(line: impl Display) -> Result<(), Failure> {
-    match writeln!(io::stdout(), "{line}") {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(failed(format!("cannot write the output: {error}")))
-        }
-        _ => Ok(()),
-    }
+    output::print(line).map(drop)
 }
 
 fn moment(time_ms: i64, zxid: Zxid) -> String {

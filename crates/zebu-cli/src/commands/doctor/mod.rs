@@ -12,7 +12,6 @@ mod logins;
 mod machine;
 mod members;
 
-use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -25,6 +24,7 @@ use zebu_server::config::explain;
 
 use crate::common::exit_codes;
 use crate::common::options::{self, Defines, Outcome, ReportOptions};
+use crate::common::output;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::ServerOption;
 use crate::common::temporary;
@@ -82,13 +82,12 @@ impl Doctor {
             true => findings.json(self.report.quiet),
             false => findings.text(self.report.quiet),
         };
-        let _ = io::stdout().write_all(text.as_bytes());
         let outcome = match findings.worst() {
             Severity::Problem => Outcome::HasProblems,
             Severity::Warning if self.report.strict => Outcome::HasWarnings,
             Severity::Warning | Severity::Note | Severity::Good => Outcome::Fine,
         };
-        ExitCode::from(outcome as u8)
+        output::conclude(text.as_bytes(), outcome as u8)
     }
 
     fn examine(&self) -> Result<Findings, String> {

@@ -11,7 +11,6 @@ mod operator;
 pub(crate) mod session;
 mod survey;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use zebu_client::ensemble::printable;
@@ -19,6 +18,7 @@ use zebu_client::ensemble::printable;
 use self::operator::{Done, Operator, Options};
 use crate::common::exit_codes::{self, Failure};
 use crate::common::json;
+use crate::common::output;
 
 /// The exit codes of `zebu move-leader`, `zebu drain` and `zebu member`.
 pub(crate) const CODES: [(u8, &str); 3] = [
@@ -51,15 +51,20 @@ impl Command {
     }
 }
 
-/// Does the work, and prints its result. A closed pipe does not change the exit code.
+/// Does the work, and prints its result. A result that names something as `missing` is a failure too.
 fn report(options: &Options, work: impl FnOnce(&mut Operator) -> Result<Done, Failure>) -> ExitCode {
-    let result = Operator::new(options).and_then(|mut operator| work(&mut operator));
-    let _ = match result {
-        Ok(done) if options.json => writeln!(io::stdout(), "{}", json::escaped(format_args!("{:#}", done.json))),
-        Ok(done) => writeln!(io::stdout(), "{}", printable(done.text.trim_end())),
-        Err(failure) => return fail(&failure),
-    };
-    ExitCode::SUCCESS
+    let result = Operator::new(options).and_then(|mut operator| {
+        let done = work(&mut operator)?;
+        match options.json {
+            true => output::print(json::escaped(format_args!("{:#}", done.json)))?,
+            false => output::print(printable(done.text.trim_end()))?,
+        };
+        match done.json["missing"][0].as_str() {
+            Some(why) => Err(Failure::of_server(format!("the list is incomplete: {why}"))),
+            None => Ok(()),
+        }
+    });
+    result.map_or_else(|failure| fail(&failure), |()| ExitCode::SUCCESS)
 }
 
 /// Prints a failure. In JSON, scripts for these commands expect `error` to be a text, not an object.

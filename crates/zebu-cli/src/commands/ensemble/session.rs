@@ -18,7 +18,10 @@ use crate::common::text::table;
 
 pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "the sessions were listed, or the session has ended"),
-    (1, "the request was refused or timed out, or the session does not exist"),
+    (
+        1,
+        "the request was refused or timed out, the list is incomplete, or the session does not exist",
+    ),
     exit_codes::INVALID_ARGUMENTS,
 ];
 

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use crate::common::exit_codes::{Failure, fail};
 use crate::common::interrupt;
-use crate::common::source::failed;
+use crate::common::output;
 use crate::common::text::one_line;
 
 /// Commands that go back in time.
@@ -34,12 +34,6 @@ impl Command {
     }
 }
 
-/// Judges the result of printing. The reader may close the pipe early, as `head` does.
 fn printed(result: io::Result<()>) -> Result<(), Failure> {
-    match result {
-        Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
-            Err(failed(format_args!("cannot write the output: {error}")))
-        }
-        _ => Ok(()),
-    }
+    output::printed(result).map(drop)
 }

@@ -92,6 +92,9 @@ pub(crate) enum ShellError {
     /// A subtree cannot be copied, moved, exported or imported.
     #[error(transparent)]
     Transfer(#[from] TransferError),
+    /// `find -delete` has given up on this znode, although it matches.
+    #[error("{0} matches, but was not deleted")]
+    Undeleted(String),
     /// The command would change or watch a tree of the past.
     #[error("the tree of a past moment is read-only")]
     Frozen,
@@ -366,6 +369,7 @@ impl ShellError {
             | Self::QuotaNested { .. }
             | Self::NoQuota(_)
             | Self::Undeletable(_)
+            | Self::Undeleted(_)
             | Self::Protection(_)
             | Self::File { .. }
             | Self::Input(_)
@@ -385,6 +389,7 @@ impl ShellError {
             | Self::QuotaNested { path, .. }
             | Self::NoQuota(path)
             | Self::Undeletable(path)
+            | Self::Undeleted(path)
             | Self::Transfer(TransferError::Exists(path))
             | Self::Denied { first: path, .. } => Some(path),
             Self::PartlyDone { error, .. } | Self::Stranger(error, _) => error.path(),
@@ -427,6 +432,7 @@ impl ShellError {
             Self::Transfer(error) => error.hint(),
             Self::Frozen => Some("zebu restore --path brings znodes back; connect HOST:PORT opens a session".into()),
             Self::Options(_)
+            | Self::Undeleted(_)
             | Self::File { .. }
             | Self::Input(_)
             | Self::Script(_)

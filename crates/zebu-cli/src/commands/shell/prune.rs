@@ -115,6 +115,9 @@ impl Chosen {
             },
         );
         drop(bar);
+        if let Some(path) = &busy.first {
+            refused.get_or_insert(ShellError::Undeleted(path.clone()));
+        }
         let is_unfinished = result.is_err() || refused.is_some() || interrupt::is_pending();
         let tally = is_unfinished.then(|| format!("deleted {} of {total} znodes", deleted.len()));
         let listed = deleted.into_iter().try_for_each(|path| sink.put(&Outcome::Path(path)));

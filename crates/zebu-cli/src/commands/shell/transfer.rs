@@ -324,6 +324,9 @@ impl Job<'_> {
             if !has_numbers {
                 node.numbers = Numbers::default();
             }
+            if node.path == root && node.is_ephemeral() {
+                return Err(SubtreeError::Ephemeral(root).into());
+            }
             if node.path == root {
                 writeln!(out, "{head}")?;
             }

@@ -5,7 +5,6 @@ mod report;
 #[cfg(test)]
 mod tests;
 
-use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -16,6 +15,7 @@ use zebu_client::words::{Mode, Product};
 use zebu_proto::Secret;
 
 use crate::common::exit_codes::{Failure, fail};
+use crate::common::output;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::{Named, ServerOption};
 use crate::common::{options, verdict};
@@ -82,13 +82,7 @@ impl Status {
         }
         let report = Report::new(survey, target);
         let text = if self.json { report.json() } else { report.text() };
-        // Ignore write errors. The program reading our output may have closed the pipe early, and the exit code is
-        // still correct.
-        let _ = io::stdout().write_all(text.as_bytes());
-        match report.is_healthy() {
-            true => ExitCode::SUCCESS,
-            false => ExitCode::FAILURE,
-        }
+        output::conclude(text.as_bytes(), u8::from(!report.is_healthy()))
     }
 
     fn parse_servers(&self) -> Result<Vec<Server>, Failure> {

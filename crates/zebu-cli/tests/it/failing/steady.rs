@@ -8,11 +8,14 @@ use serde_json::Value;
 use zebu_testkit::client::{Acl, Mode, Op, Session};
 use zebu_testkit::random::Random;
 
+use super::relay::hide_extensions;
 use super::world::World;
 use crate::interference::{relay_each, start_without_fsync};
 
 /// The data and the number of ACL entries of each znode that is not ephemeral.
 type State = BTreeMap<String, (String, usize)>;
+
+const LOCKS: usize = 50;
 
 /// What the other client does.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -27,6 +30,8 @@ enum Habit {
     Protects,
     /// Takes and releases locks, which changes no state.
     Locks,
+    /// Takes and releases a lock that has been quiet so far, at each step.
+    ManyLocks,
 }
 
 fn state(world: &mut World) -> State {
@@ -61,6 +66,11 @@ fn act(habit: Habit, step: usize, root: &str, other: &mut Session) {
             return;
         }
         Habit::Locks => Op::delete(format!("{from}/lock"), -1),
+        Habit::ManyLocks => {
+            let lock = format!("{root}/lock-{}/holder", step % LOCKS);
+            other.create_as(&lock, b"", Mode::Ephemeral);
+            Op::delete(lock, -1)
+        }
     };
     other.must(&op).unwrap();
 }
@@ -75,7 +85,7 @@ fn export_beside_a_writer_is_a_state_that_existed_or_lacks_its_end() {
     // In seed 112, the item hops into a queue that had been quiet until the second look.
     for seed in BTreeSet::from_iter(zebu_seeds::range(500).chain([112])) {
         let (mut random, root) = (Random::new(seed), format!("/s{seed}"));
-        let habit = *random.pick(&[
+        let mut habit = *random.pick(&[
             Habit::Pairs,
             Habit::Hops,
             Habit::Hops,
@@ -86,6 +96,20 @@ fn export_beside_a_writer_is_a_state_that_existed_or_lacks_its_end() {
         let mut world = World::new(address, &root);
         world.session.create(&format!("{root}/here/0"), b"");
         let (mut states, rarity) = (vec![state(&mut world)], 2 + random.below(8));
+        // Like Java, an earlier release cannot count without the ephemeral znodes.
+        let is_plain = random.once_in(2);
+        if random.once_in(2) {
+            for queue in ["here", "there"] {
+                world
+                    .session
+                    .create_as(&format!("{root}/{queue}/worker"), b"", Mode::Ephemeral);
+            }
+        }
+        if habit == Habit::Locks && random.once_in(4) {
+            habit = Habit::ManyLocks;
+            (0..LOCKS).for_each(|lock| world.session.create(&format!("{root}/lock-{lock}"), b""));
+            states = vec![state(&mut world)];
+        }
         let line = format!(
             "{} shell -s {} export {root}",
             super::program(),
@@ -93,7 +117,10 @@ fn export_beside_a_writer_is_a_state_that_existed_or_lacks_its_end() {
         );
         let output = thread::scope(|scope| {
             let export = scope.spawn(|| terminal.run(&line));
-            relay_each(&listener, address, |_, _| {
+            relay_each(&listener, address, |_, request| {
+                if is_plain {
+                    hide_extensions(request);
+                }
                 if states.len() < 50 && random.once_in(rarity) {
                     act(habit, states.len() - 1, &root, &mut world.session);
                     states.push(state(&mut world));
@@ -108,7 +135,10 @@ fn export_beside_a_writer_is_a_state_that_existed_or_lacks_its_end() {
             let has_remedies = ["Stop the writers", "--from", "-mixed"]
                 .iter()
                 .all(|words| said.contains(words));
-            assert!(has_remedies && habit != Habit::Locks && states.len() > 1, "{story}");
+            assert!(
+                has_remedies && states.iter().any(|state| *state != states[0]),
+                "{story}"
+            );
             continue;
         }
         let records = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());

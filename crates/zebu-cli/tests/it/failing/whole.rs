@@ -97,3 +97,32 @@ fn input_that_does_not_fit_is_refused() {
     }
     terminal.says("zebu get /copy", 1, "does not exist");
 }
+
+#[test]
+fn move_onto_a_znode_that_expires_is_refused() {
+    let (_server, terminal) = start_tidy();
+    terminal.ok("zebu put /only copy && zebu shell create -t 86400000 /lease copy");
+    for option in ["-overwrite", "-keep"] {
+        terminal.says(&format!("zebu shell mv {option} /only /lease"), 1, "would expire");
+    }
+    assert_eq!(terminal.ok("zebu get /only"), "copy");
+    terminal.says("zebu shell cp -overwrite /only /lease", 0, "keep their kind");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: /dev/full")]
+fn result_that_cannot_be_written_is_a_failure() {
+    let (_server, terminal) = start();
+    terminal.write("zoo.cfg", "dataDir=data\nclientPort=2181\n");
+    for command in [
+        "status",
+        "doctor",
+        "check-config zoo.cfg",
+        "word srvr",
+        "top --once",
+        "ls /",
+        "bench -d 10ms -c 1 get",
+    ] {
+        terminal.says(&format!("zebu {command} >/dev/full"), 1, "cannot write the output");
+    }
+}

@@ -27,9 +27,11 @@ const STEPS_MAX: u64 = 100_000;
 const NODES_NAMED: usize = 50;
 
 /// How to write a subtree. Parameters: `overwrite` to replace the data and ACLs of nodes that differ, `keepAcls` to replace only
-/// their data, and `dryRun`. With `compared`, which a dry run has answered, nothing is written if a node has changed since then.
+/// their data, `merge` to leave them as they are, and `dryRun`. With `compared`, which a dry run has answered, nothing is written if
+/// a node has changed since then.
 pub(super) struct Writing {
     pub(super) existing: Existing,
+    pub(super) merges: bool,
     pub(super) is_dry_run: bool,
     previewed: Option<String>,
 }
@@ -46,6 +48,7 @@ impl Writing {
         };
         Ok(Self {
             existing,
+            merges: nodes::switch(request, "merge")?,
             is_dry_run: nodes::switch(request, "dryRun")?,
             previewed: request.parameter("compared").map(str::to_owned),
         })
@@ -74,12 +77,28 @@ impl Writing {
             plan.spare_possible_containers(false, &|_| true);
             let notes = Notes::of(shared, &own.caller, &plan, warnings)?;
             if !self.is_dry_run {
+                self.check_whole(&plan)
+                    .map_err(|refusal| refusal.and("Nothing was changed."))?;
                 apply(shared, client, &mut plan)?;
+                self.check_whole(&plan)
+                    .map_err(|refusal| refusal.and("The other znodes were written."))?;
             }
             let mut outcome = notes.describe(&root, &plan);
             outcome["compared"] = compared.into();
             Ok(outcome)
         })
+    }
+
+    /// Refuses a plan that leaves out a node of the source, unless the visitor has accepted that.
+    fn check_whole(&self, plan: &Plan) -> Result<(), Refusal> {
+        let is_kept = |change: &Change<'_>| matches!(change.action, Action::Kept | Action::Unreadable);
+        let text = match (plan.changes().find(is_kept), plan.blocked().next()) {
+            _ if self.merges => return Ok(()),
+            (None, None) => return Ok(()),
+            (Some(kept), _) => format!("{} exists, and may differ from its source.", kept.path),
+            (None, Some(path)) => format!("{path} is ephemeral in the target, so it cannot be overwritten."),
+        };
+        Err(Refusal::new(StatusCode::CONFLICT, "NodeExists", text).and("You can add only the missing znodes instead."))
     }
 }
 

@@ -76,7 +76,7 @@ impl Transfer {
                 "A move overwrites nothing. Copy the znodes, and then delete them.",
             ));
         }
-        let needs_new_target = keeps && !nodes::switch(request, "merge")?;
+        let needs_new_target = keeps && !writing.merges;
         Ok(Self {
             kind,
             from,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 use zebu_client::subtree::Changes;
-use zebu_client::subtree::steady::{FirstLook, LiveTree};
+use zebu_client::subtree::steady::{Count, FirstLook, Listing, LiveTree};
 use zebu_client::{ClientError, child_path, subtree};
 use zebu_http::Request;
 use zebu_node::Buffer;
@@ -168,7 +168,14 @@ impl LiveTree for OwnTree<'_> {
         Ok(self.look(paths, |node| node.stat()))
     }
 
-    fn lists(&self, paths: &[&str]) -> Result<Vec<Option<(Vec<String>, Stat)>>, ClientError> {
-        Ok(self.look(paths, |node| (node.children().map(String::from).collect(), node.stat())))
+    fn census(&self, parents: &[&str], root: &str) -> Result<(Vec<Listing>, Option<Count>), ClientError> {
+        let lists = self.look(parents, |node| {
+            (node.children().map(String::from).collect(), node.stat())
+        });
+        let replica = self.0.replica.read();
+        let below = |path| replica.tree().lasting_descendants(path);
+        let reserved = (root == "/").then(|| below(subtree::RESERVED)).flatten();
+        let count = below(root).map(|count| count - reserved.map_or(0, |below| below + 1));
+        Ok((lists, count.map(Count::Lasting)))
     }
 }

@@ -135,11 +135,11 @@ impl History {
                 .break_value()
                 .map_or_else(|| self.conclude(&seen, &mut out), Err),
         )?;
-        match seen.warnings.iter().any(Warning::is_damage) {
-            true => Err(failed(
-                "the list is incomplete, because a part of the source cannot be read",
+        match seen.warnings.is_empty() {
+            true => Ok(()),
+            false => Err(failed(
+                "the list is incomplete, because a part of the source is missing or cannot be read",
             )),
-            false => Ok(()),
         }
     }
 

@@ -112,7 +112,7 @@ export async function askForUpload(shown) {
     option(overwrite, "Overwrite znodes that differ"),
     option(keepAcls, "Leave the ACLs of existing znodes alone"),
   ];
-  const done = await askInSteps("Upload a subtree", fields, "Preview", review, () => send(overwrite.checked && { compared }));
+  const done = await askInSteps("Upload a subtree", fields, "Preview", review, () => send(overwrite.checked ? { compared } : { merge: true }));
   if (done === null) return null;
   await ask(`The ${hasFolder() ? "folder" : "file"} is imported`, describePlan(done, "after", REMARK), "Close", async () => true, { isWide: true });
   return hasFolder() ? root() : done.path;
