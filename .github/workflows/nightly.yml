@@ -5,7 +5,12 @@ on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
+  # A release waits only for the gates.
   workflow_call:
+    inputs:
+      kinds:
+        type: string
+        default: '["gate"]'
 
 permissions:
   contents: read
@@ -15,7 +20,8 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [simulator, inputs, storage, leaders, migration, limits, kernel, clients, surroundings, packages, containers, platforms]
+        kind: ${{ fromJSON(inputs.kinds || '["gate", "search"]') }}
+        part: [simulator, inputs, storage, leaders, migration, limits, soak, kernel, clients, surroundings, packages, containers, platforms]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     # The suites install Debian's packages, make namespaces, and leave orphans that an init process must collect.
@@ -32,11 +38,11 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/toolchains
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - run: cargo xtask nightly ${{ matrix.part }}
+      - run: cargo xtask nightly ${{ matrix.part }} --kind ${{ matrix.kind }}
       - if: failure() || cancelled()
         uses: actions/upload-artifact@v7
         with:
-          name: logs-${{ matrix.part }}
+          name: logs-${{ matrix.part }}-${{ matrix.kind }}
           # A seed does not repeat the timing of real servers, so their kept files are the only record of a failure.
           include-hidden-files: true
           path: |

@@ -21,6 +21,17 @@ jobs:
   nightly:
     uses: ./.github/workflows/nightly.yml
 
+  findings:
+    runs-on: ubuntu-24.04
+    permissions:
+      issues: read
+    env:
+      GH_REPO: ${{ github.repository }}
+      GH_TOKEN: ${{ github.token }}
+    steps:
+      - name: Check that every finding of a search is settled
+        run: gh issue list --label finding --json url | tee /dev/stderr | grep --fixed-strings --line-regexp '[]'
+
   build:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
@@ -66,7 +77,7 @@ jobs:
   # all its files. The job can be repeated after a failure.
   publish:
     if: github.ref_type == 'tag'
-    needs: [test, nightly, build]
+    needs: [test, nightly, findings, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     container:

@@ -7,7 +7,7 @@ import os
 import sys
 from pathlib import Path
 
-from house import House, until
+from house import House
 
 ROWS = 500
 REQUESTS_MAX = 50
@@ -62,15 +62,15 @@ def queue(house: House, name: str, bucket: str, mode: str) -> None:
     house.ask(f"CREATE TABLE {mode}_rows (id UInt64) ENGINE = MergeTree ORDER BY id")
     house.ask(
         f"CREATE TABLE {mode} (id UInt64) ENGINE = S3Queue('{files}/*.csv', {login}, 'CSV') SETTINGS mode = '{mode}', "
-        f"keeper_path = '/queues/{name}/{mode}', polling_min_timeout_ms = 50, polling_max_timeout_ms = 50, "
-        "processing_threads_num = 1"
+        f"keeper_path = '/queues/{name}/{mode}', commit_on_select = 1, processing_threads_num = 1"
     )
-    house.ask(f"CREATE MATERIALIZED VIEW {mode}_view TO {mode}_rows AS SELECT id FROM {mode}")
+    # The queue is read directly, because in chdb its background task finds no materialized view.
+    house.ask("SET stream_like_engine_allow_direct_select = 1")
     for file in range(3):
         target = f"s3('{files}/{file}.csv', {login}, 'CSV', 'id UInt64')"
         house.ask(f"INSERT INTO FUNCTION {target} SELECT number FROM numbers({file * 10}, 10)")
-    until("all files have arrived", lambda: house.ask(f"SELECT uniqExact(id) FROM {mode}_rows") == "30")
-    house.ask(f"DROP TABLE {mode}_view SYNC")
+        for _ in range(2):
+            house.ask(f"INSERT INTO {mode}_rows SELECT id FROM {mode}")
     house.ask(f"DROP TABLE {mode} SYNC")
     house.expect(f"SELECT count(), sum(id) FROM {mode}_rows", "30\t435")
 

@@ -25,7 +25,9 @@ struct Arguments {
 enum Command {
     /// Run the steps of CI: formatting, lints, the workspace's tests, and interop with real clients and servers
     Test(Selection),
-    /// Run the checks that take too long for CI, with new seeds
+    /// Run every gate: those of CI, and those of the nightly run
+    Gates(Selection),
+    /// Run the gates that take too long for CI, and the searches
     Nightly(Night),
     /// Run kazoo's tests on zebu, or record their results on Java
     Kazoo(Launch<kazoo::Options>),
@@ -97,6 +99,7 @@ fn main() -> ExitCode {
     let workspace = Workspace::locate();
     let outcome = match Arguments::parse().command {
         Command::Test(selection) => runner::test(&workspace, &selection),
+        Command::Gates(selection) => runner::gates(&workspace, &selection),
         Command::Nightly(night) => runner::nightly(&workspace, &night),
         Command::Bench(options) => bench::run(&workspace, &options),
         Command::Fuzz(options) => fuzz::run(&workspace, &options),

@@ -17,7 +17,7 @@ use crate::harness::install::{self, Need};
 use crate::harness::launch;
 use crate::harness::parallel::side_by_side;
 use crate::harness::report::{self, Printing, Progress, Screen, StepReport};
-use crate::steps::{self, Machine, Part, Step, Tier};
+use crate::steps::{self, Kind, Machine, Part, Step, Tier};
 
 /// Options of `cargo xtask test`.
 #[derive(Args, Clone, Debug, Default)]
@@ -51,6 +51,9 @@ pub struct Selection {
 pub struct Night {
     /// The parts to run [default: all]
     parts: Vec<Part>,
+    /// Run only the steps of this kind [default: both]
+    #[arg(long)]
+    kind: Option<Kind>,
     #[command(flatten)]
     selection: Selection,
 }
@@ -81,36 +84,64 @@ pub fn test(workspace: &Workspace, selection: &Selection) -> Result<bool> {
     Ok(run(workspace, chosen, selection, seed)?.iter().all(StepReport::passed))
 }
 
+/// Runs every gate, of CI and of the nightly run. Returns `true` if each has run, and has passed.
+///
+/// # Errors
+/// See [`test()`].
+pub fn gates(workspace: &Workspace, selection: &Selection) -> Result<bool> {
+    let nightly = Part::value_variants().iter().map(|part| Kind::Gate.of(*part));
+    let chosen = choose(
+        &Vec::from_iter(nightly.chain([Tier::Ci])),
+        &selection.only,
+        &selection.skip,
+    )?;
+    Ok(run(workspace, chosen, selection, SEED_MIN)?
+        .iter()
+        .all(has_run_and_passed))
+}
+
+fn has_run_and_passed(report: &StepReport) -> bool {
+    report.passed() && report.lacks.is_none()
+}
+
 /// Runs parts of the nightly run. Returns `true` if each selected step has run, and has passed.
 ///
 /// # Errors
 /// See [`test()`].
-pub fn nightly(workspace: &Workspace, Night { parts, selection }: &Night) -> Result<bool> {
+pub fn nightly(workspace: &Workspace, Night { parts, kind, selection }: &Night) -> Result<bool> {
     let is_wanted = |part: &&Part| parts.is_empty() || parts.contains(part);
-    let parts = Vec::from_iter(Part::value_variants().iter().filter(is_wanted));
-    let tiers = Vec::from_iter(parts.iter().map(|part| Tier::Nightly(**part)));
+    let kinds = Kind::value_variants()
+        .iter()
+        .filter(|one| kind.is_none_or(|kind| kind == **one));
+    let tiers = kinds.flat_map(|kind| {
+        Part::value_variants()
+            .iter()
+            .filter(is_wanted)
+            .map(|part| kind.of(*part))
+    });
+    let tiers = Vec::from_iter(tiers.filter(|tier| steps::STEPS.iter().any(|step| step.tier == *tier)));
     let chosen = choose(&tiers, &selection.only, &selection.skip)?;
     let seed = selection.seed.unwrap_or_else(|| seed_of_today(workspace));
     let hint = format!("The seed is {seed}. To repeat a step: cargo xtask nightly --seed {seed} --only STEP");
     println!("{hint}");
     let reports = run(workspace, chosen, selection, seed)?;
     println!("\n{hint}\n");
-    for part in parts
+    for tier in tiers
         .into_iter()
         .filter(|_| selection.only.is_empty() && !selection.prepare)
     {
-        println!("{part:10} {}", verdict(*part, &reports));
+        println!("{tier:24} {}", verdict(tier, &reports));
     }
-    Ok(reports.iter().all(|report| report.passed() && report.lacks.is_none()))
+    Ok(reports.iter().all(has_run_and_passed))
 }
 
-/// Returns the result of a part, which has passed only if all its steps have run.
-fn verdict(part: Part, reports: &[StepReport]) -> String {
+/// Returns the result of the gates or the searches of a part. They have passed only if all have run.
+fn verdict(tier: Tier, reports: &[StepReport]) -> String {
     let (mut failed, mut not_run) = (Vec::new(), Vec::new());
     // After a failed build, the steps have tested an older program.
     let build = reports.iter().find(|report| report.name == RELEASE_BUILD);
     failed.extend(build.filter(|build| !build.passed()).map(|build| build.name));
-    for step in steps::STEPS.iter().filter(|step| step.tier == Tier::Nightly(part)) {
+    for step in steps::STEPS.iter().filter(|step| step.tier == tier) {
         let report = reports.iter().find(|report| report.name == step.name);
         match report.filter(|report| report.lacks.is_none()) {
             Some(report) if report.passed() => {}
@@ -121,6 +152,7 @@ fn verdict(part: Part, reports: &[StepReport]) -> String {
     match (failed.is_empty(), not_run.is_empty()) {
         (true, true) => "passed".to_owned(),
         (true, false) => format!("not run: {}", not_run.join(", ")),
+        (false, _) if matches!(tier, Tier::Search(_)) => format!("TO BE EXAMINED: {}", failed.join(", ")),
         (false, _) => format!("FAILED: {}", failed.join(", ")),
     }
 }
@@ -259,10 +291,7 @@ fn groups<'a>(chosen: &'a [&'static Step]) -> impl Iterator<Item = &'a [&'static
 pub fn list() -> io::Result<()> {
     let mut out = io::stdout().lock();
     for step in steps::STEPS {
-        let tier = match step.tier {
-            Tier::Ci => "CI".to_owned(),
-            Tier::Nightly(part) => format!("nightly {part}"),
-        };
+        let tier = step.tier;
         writeln!(out, "{:20} {} s, {tier}: {}", step.name, step.seconds, step.what)?;
         match step.machine {
             Machine::Alone(reason) => writeln!(out, "{:20}   runs alone: {reason}", "")?,
@@ -352,7 +381,11 @@ mod tests {
         assert!(script.contains("\ncargo xtask test --no-skips --skip unit --skip long --skip release ||"));
         assert!(script.contains(" test --skip-install --only long ||"));
         let others = choose(&[Tier::Ci], &[], &["unit".to_owned()]).unwrap();
-        let nightly = Vec::from_iter(Part::value_variants().iter().copied().map(Tier::Nightly));
+        let nightly = Vec::from_iter(
+            Part::value_variants()
+                .iter()
+                .flat_map(|part| [Tier::Nightly(*part), Tier::Search(*part)]),
+        );
         // `unit` is missing, and both runs have the release build.
         assert_eq!(
             others.len() + choose(&nightly, &[], &[]).unwrap().len(),
@@ -372,14 +405,23 @@ mod tests {
             ..StepReport::default()
         }));
         let first = reports[0].name;
-        assert_eq!(verdict(Part::Clients, &reports), "passed");
-        assert_eq!(verdict(Part::Clients, &reports[1..]), format!("not run: {first}"));
+        assert_eq!(verdict(Tier::Nightly(Part::Clients), &reports), "passed");
+        assert_eq!(
+            verdict(Tier::Nightly(Part::Clients), &reports[1..]),
+            format!("not run: {first}")
+        );
         reports[0] = StepReport::skipped(first, "a JDK".to_owned());
-        assert_eq!(verdict(Part::Clients, &reports), format!("not run: {first}"));
+        assert_eq!(
+            verdict(Tier::Nightly(Part::Clients), &reports),
+            format!("not run: {first}")
+        );
         reports[1].tally.failed = 1;
-        assert_eq!(verdict(Part::Clients, &reports), format!("FAILED: {}", reports[1].name));
+        assert_eq!(
+            verdict(Tier::Nightly(Part::Clients), &reports),
+            format!("FAILED: {}", reports[1].name)
+        );
         reports[1].name = RELEASE_BUILD;
-        assert_eq!(verdict(Part::Clients, &reports), "FAILED: release");
+        assert_eq!(verdict(Tier::Nightly(Part::Clients), &reports), "FAILED: release");
     }
 
     #[test]

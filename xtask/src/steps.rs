@@ -38,10 +38,31 @@ pub struct Step {
 /// The run that includes a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tier {
-    /// `.ci/run`, which every change must pass.
+    /// A gate in `.ci/run`, which every change must pass.
     Ci,
-    /// A part of `cargo xtask nightly`.
+    /// A gate in a part of `cargo xtask nightly`.
     Nightly(Part),
+    /// A search in a part of `cargo xtask nightly`.
+    Search(Part),
+}
+
+/// What the failure of a step means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Kind {
+    /// Has fixed seeds and judges only zebu, so a failure is a defect
+    Gate,
+    /// Draws new seeds or judges Java too, so a failure has to be examined
+    Search,
+}
+
+impl Kind {
+    /// Returns the tier of the steps of this kind in a part.
+    pub const fn of(self, part: Part) -> Tier {
+        match self {
+            Self::Gate => Tier::Nightly(part),
+            Self::Search => Tier::Search(part),
+        }
+    }
 }
 
 /// A part of the nightly run. Parts are independent, so each can have a machine of its own.
@@ -55,10 +76,12 @@ pub enum Part {
     Storage,
     /// Faults in ensembles, changes of leader, and locks
     Leaders,
-    /// Ensembles with Java or an earlier zebu, and changes of members
+    /// Ensembles with Java or the last release, and changes of members
     Migration,
     /// Full disks and the memory limit
     Limits,
+    /// Resources under changing load, for an hour
+    Soak,
     /// The memory limit and power cuts on Debian's kernel, in QEMU
     Kernel,
     /// kazoo on an ensemble, and ClickHouse
@@ -73,6 +96,16 @@ pub enum Part {
     Platforms,
 }
 
+impl fmt::Display for Tier {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(&match self {
+            Self::Ci => "gate of CI".to_owned(),
+            Self::Nightly(part) => format!("gate of {part}"),
+            Self::Search(part) => format!("search of {part}"),
+        })
+    }
+}
+
 impl fmt::Display for Part {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.pad(&format!("{self:?}").to_lowercase())
@@ -85,7 +118,7 @@ impl fmt::Display for Part {
 pub enum Run {
     /// The step fails if the function returns an error, or a `Tally` with any failures.
     Function(fn(&Context) -> Result<Tally>),
-    /// Arguments for `cargo xtask`, to which the program under test is added with `--zebu`.
+    /// Arguments for `cargo xtask`, to which the program under test is added with `--zebu`. Variables may come first.
     Suites(&'static [&'static str]),
     /// Command lines, which may begin with variables. Words are separated by spaces, and no shell is involved.
     Commands(&'static [&'static str]),
@@ -94,14 +127,16 @@ pub enum Run {
 impl Run {
     pub(crate) fn call(&self, context: &Context, seed: u32) -> Result<Tally> {
         let run_suite = |line: &&str| {
+            let words = expand(context, line, seed);
+            let (variables, arguments) = words.split_at(words.iter().take_while(|word| word.contains('=')).count());
             let mut xtask = Command::new(own_program()?);
-            xtask.args(expand(context, line, seed));
-            xtask.arg("--zebu").arg(context.workspace().zebu_binary());
-            run_line(
-                context,
-                &format!("cargo xtask {}", expand(context, line, seed).join(" ")),
-                &mut xtask,
-            )
+            xtask.envs(variables.iter().filter_map(|word| word.split_once('=')));
+            xtask
+                .args(arguments)
+                .arg("--zebu")
+                .arg(context.workspace().zebu_binary());
+            let line = [variables, &["cargo xtask".to_owned()], arguments].concat();
+            run_line(context, &line.join(" "), &mut xtask)
         };
         let run_command = |line: &&str| {
             let words = expand(context, line, seed);
@@ -170,12 +205,22 @@ mod tests {
     }
 
     #[test]
+    fn only_searches_take_the_new_seed() {
+        for step in STEPS.iter().filter(|step| !matches!(step.tier, Tier::Search(_))) {
+            if let Run::Suites(lines) | Run::Commands(lines) = step.run {
+                assert!(!lines.concat().contains("$SEED"), "{}", step.name);
+            }
+        }
+    }
+
+    #[test]
     fn workflow_and_readme_have_each_part_of_the_nightly_run() {
         let read = |file| std::fs::read_to_string(Workspace::locate().root().join(file)).unwrap();
         let names = Vec::from_iter(Part::value_variants().iter().map(Part::to_string));
         assert!(read(".github/workflows/nightly.yml").contains(&format!("part: [{}]\n", names.join(", "))));
         for part in Part::value_variants() {
-            assert!(STEPS.iter().any(|step| step.tier == Tier::Nightly(*part)), "{part}");
+            let tiers = [Tier::Nightly(*part), Tier::Search(*part)];
+            assert!(STEPS.iter().any(|step| tiers.contains(&step.tier)), "{part}");
             assert!(read("xtask/README.md").contains(&format!("\n| `{part}` |")), "{part}");
         }
     }

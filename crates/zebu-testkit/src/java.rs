@@ -149,6 +149,13 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
         command.args(version.archive_flag(workspace));
     }
     command.args(PROPERTIES);
+    if version == JavaVersion::Debian38 {
+        // Only Debian's own JVM looks there by itself, and Debian's snappy-java does not bring its native library.
+        command.arg(format!(
+            "-Djava.library.path=/usr/lib/{}-linux-gnu/jni",
+            std::env::consts::ARCH
+        ));
+    }
     for (name, value) in &options.properties {
         command.arg(format!("-D{name}={value}"));
     }

@@ -26,8 +26,6 @@ func (printer) AddError(err error) {
 
 func main() {
 	input := zookeeper.Zookeeper{Servers: os.Args[1:]}
-	if err := input.Gather(printer{}); err != nil {
-		fmt.Println("error:", err)
-		os.Exit(1)
-	}
+	printer{}.AddError(input.Init())
+	printer{}.AddError(input.Gather(printer{}))
 }

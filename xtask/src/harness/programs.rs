@@ -96,7 +96,9 @@ pub(crate) fn c_with_openssl(context: &Context, sources: &[PathBuf], program: &P
     cc.arg("-o").arg(program);
     cc.args(sources).arg(generated.join("zookeeper.jute.c"));
     cc.args(PARTS.map(|part| client.join("src").join(part).with_extension("c")));
-    context.run(cc.args(["-lssl", "-lcrypto", "-lpthread"])).map(drop)
+    context
+        .run(cc.args(["-lssl", "-lcrypto", "-lm", "-lpthread"]))
+        .map(drop)
 }
 
 /// Returns the connect string of a client that knows all `servers`.

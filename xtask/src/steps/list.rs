@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::Run::{Commands, Function, Suites};
-use super::Tier::{Ci, Nightly};
+use super::Tier::{Ci, Nightly, Search};
 use super::{Machine, Part, Step, crates};
 use crate::harness::cargo;
 use crate::harness::context::{Context, Tally};
@@ -38,6 +38,7 @@ pub const WITHOUT_RELEASE_BUILD: &[&str] = &[
     "fuzz",
     "hostile",
     "advisories",
+    "rustdoc",
     "macos",
     "old-glibc",
     "crates",
@@ -538,7 +539,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "campaign",
         what: "every plan of the simulator keeps the invariants with new seeds",
-        tier: Nightly(Part::Simulator),
+        tier: Search(Part::Simulator),
         seconds: 436,
         needs: &[],
         machine: Machine::Alone("keeps all cores busy"),
@@ -579,7 +580,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "new-seeds",
         what: "the crates' searches pass with new seeds, those for the commands also on Java, and zebu accepts no certificate chain that Java refuses",
-        tier: Nightly(Part::Inputs),
+        tier: Search(Part::Inputs),
         seconds: 363,
         needs: &[Need::Java, Need::DebianZooKeeper],
         machine: Machine::Alone("keeps all cores busy"),
@@ -592,7 +593,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "fuzz",
         what: "libFuzzer finds no input on which a decoder or a file reader fails",
-        tier: Nightly(Part::Inputs),
+        tier: Search(Part::Inputs),
         seconds: 471,
         needs: &[Need::CppCompiler],
         machine: Machine::Alone("a slow input counts as a finding"),
@@ -601,7 +602,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "crash-long",
         what: "nothing acknowledged is lost in hundreds of kills under write load",
-        tier: Nightly(Part::Storage),
+        tier: Search(Part::Storage),
         seconds: 148,
         needs: &[],
         machine: Machine::Alone("kills servers under full load"),
@@ -610,7 +611,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "handover-long",
         what: "zebu and Java take over directories after other crashes than in CI, and after several in a row",
-        tier: Nightly(Part::Storage),
+        tier: Search(Part::Storage),
         seconds: 202,
         needs: handover::NEEDS,
         machine: Machine::Alone("interrupts many servers at exact system calls, which keeps all cores busy"),
@@ -619,7 +620,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "runbooks-long",
         what: "invented sequences of purges, copies and restores leave zebu with all the data that Java keeps",
-        tier: Nightly(Part::Storage),
+        tier: Search(Part::Storage),
         seconds: 201,
         needs: &[Need::Iproute2, Need::Namespaces, Need::Java, Need::MavenZooKeeper],
         machine: Machine::Alone("a Java server that starts late would excuse zebu"),
@@ -628,7 +629,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "backup-long",
         what: "backups follow a heavy load through repeated faults, and keep pace with the start of a server",
-        tier: Nightly(Part::Storage),
+        tier: Search(Part::Storage),
         seconds: 174,
         needs: backup::NEEDS,
         machine: Machine::Alone("measures the time of a backup"),
@@ -637,7 +638,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "chaos-long",
         what: "histories check out under longer faults, also with linearizable reads and with Java members",
-        tier: Nightly(Part::Leaders),
+        tier: Search(Part::Leaders),
         seconds: 404,
         needs: &[Need::Iproute2, Need::Namespaces, Need::Java, Need::MavenZooKeeper],
         machine: Machine::Shared("clients pause between requests, and a correct history does not depend on the speed"),
@@ -649,7 +650,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "lock-long",
-        what: "zebu lock and Curator never hold a lock together, on zebu and on Java",
+        what: "zebu lock and Curator never hold a lock together",
         tier: Nightly(Part::Leaders),
         seconds: 340,
         needs: &[
@@ -661,7 +662,7 @@ pub const STEPS: &[Step] = &[
             Need::Kazoo,
         ],
         machine: Machine::Shared("waits for sessions to expire"),
-        run: Suites(&["lock --rounds 24", "lock --rounds 8 --program java-3.9.5"]),
+        run: Suites(&["lock --rounds 24"]),
     },
     Step {
         name: "leaders-long",
@@ -684,7 +685,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "comparison-long",
         what: "under each condition, a random fault harms clients no more than with Java",
-        tier: Nightly(Part::Leaders),
+        tier: Search(Part::Leaders),
         seconds: 219,
         needs: &[
             Need::Iproute2,
@@ -700,20 +701,20 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "migration-long",
         what: "mixed ensembles with each Java release survive kills, synchronize in every way, and migrate under load",
-        tier: Nightly(Part::Migration),
+        tier: Search(Part::Migration),
         seconds: 911,
         needs: migration::NEEDS,
         machine: Machine::Alone("servers are killed under full load, which sessions must survive"),
-        run: Suites(&["migrate --rounds 1 --seed $SEED"]),
+        run: Suites(&["ZEBU_TEST_JAVA_LOGS=1 migrate --rounds 1 --seed $SEED"]),
     },
     Step {
         name: "reconfiguration-long",
         what: "members join and leave under load, with each Java release and with kills",
-        tier: Nightly(Part::Migration),
+        tier: Search(Part::Migration),
         seconds: 198,
         needs: migration::NEEDS,
         machine: Machine::Alone("measures how long clients wait"),
-        run: Suites(&["reconfig --seed $SEED"]),
+        run: Suites(&["ZEBU_TEST_JAVA_LOGS=1 reconfig --seed $SEED"]),
     },
     Step {
         name: "upgrades",
@@ -731,14 +732,14 @@ pub const STEPS: &[Step] = &[
         machine: Machine::Alone("servers are replaced under full load, which sessions must survive"),
         run: Suites(&[
             "migrate --upgrade-from $EARLIER",
-            "migrate live --upgrade-from $EARLIER --seed $SEED",
+            "migrate live --upgrade-from $EARLIER",
             "copies --upgrade-from $EARLIER",
         ]),
     },
     Step {
         name: "controls",
-        what: "Java servers alone pass the checks for faults and changes of members, so the checks demand nothing that Java lacks",
-        tier: Nightly(Part::Migration),
+        what: "Java servers alone pass the checks for faults, changes of members and locks, so the checks demand nothing that Java lacks",
+        tier: Search(Part::Migration),
         seconds: 146,
         needs: &[
             Need::Iproute2,
@@ -747,6 +748,8 @@ pub const STEPS: &[Step] = &[
             Need::DebianZooKeeper,
             Need::MavenZooKeeper,
             Need::MavenZooKeeper38,
+            Need::JavaClientTests,
+            Need::Kazoo,
         ],
         machine: Machine::Alone("servers are killed under full load, which sessions must survive"),
         run: Suites(&[
@@ -754,6 +757,7 @@ pub const STEPS: &[Step] = &[
             "chaos --program java-3.9.5 --seed $SEED",
             "migrate control --java 3.9.5 --rounds 1",
             "reconfig control --java 3.9.5",
+            "lock --rounds 8 --program java-3.9.5",
         ]),
     },
     Step {
@@ -768,7 +772,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "limits",
         what: "full volumes, full memory, restores and kills lose no write, and give no lock two holders",
-        tier: Nightly(Part::Limits),
+        tier: Search(Part::Limits),
         seconds: 252,
         needs: &[Need::Iproute2, Need::Namespaces, Need::Java, Need::JavaClientTests],
         machine: Machine::Alone("fills disks and memory at full speed"),
@@ -786,7 +790,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "memory-long",
         what: "the sweep keeps the limit with other sizes, contents and disks than in CI, and on ensembles",
-        tier: Nightly(Part::Limits),
+        tier: Search(Part::Limits),
         seconds: 251,
         needs: &[Need::CCompiler],
         machine: Machine::Alone("fills memory at full speed"),
@@ -794,6 +798,15 @@ pub const STEPS: &[Step] = &[
             "memory --mib 64 --sample 3 --seed $SEED",
             "memory --mib 256 --sample 1 --seed $SEED",
         ]),
+    },
+    Step {
+        name: "soak",
+        what: "memory, descriptors and latency of three servers and a backup level off under changing load",
+        tier: Search(Part::Soak),
+        seconds: 0,
+        needs: &[Need::Iproute2, Need::Namespaces],
+        machine: Machine::Alone("measures latency"),
+        run: Suites(&["soak --seconds 3600 --seed $SEED"]),
     },
     Step {
         name: "kernel-memory",
@@ -807,7 +820,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "power-cuts",
         what: "20 power cuts on ext4 and XFS lose no acknowledged write, and one without fsync does",
-        tier: Nightly(Part::Kernel),
+        tier: Search(Part::Kernel),
         seconds: 169,
         needs: kernel::NEEDS,
         machine: Machine::Alone("the emulator keeps a core busy"),
@@ -1004,7 +1017,7 @@ pub const STEPS: &[Step] = &[
     Step {
         name: "advisories",
         what: "no dependency has a known vulnerability",
-        tier: Nightly(Part::Packages),
+        tier: Search(Part::Packages),
         seconds: 0,
         needs: &[Need::Advisories, Need::CargoDeny],
         machine: Machine::Alone("takes seconds"),
@@ -1025,6 +1038,15 @@ pub const STEPS: &[Step] = &[
         ],
         machine: Machine::Alone("measures how long writes pause"),
         run: Suites(&["containers"]),
+    },
+    Step {
+        name: "rustdoc",
+        what: "the documentation of the crates builds without a warning",
+        tier: Nightly(Part::Platforms),
+        seconds: 0,
+        needs: &[],
+        machine: Machine::Alone("keeps all cores busy"),
+        run: Commands(&["RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked"]),
     },
     Step {
         name: "macos",

@@ -509,7 +509,7 @@ impl Life<'_, '_> {
         let (sent_ns, returned_ns) = (self.sent_ns(event), self.history.records[event.record].returned_ns);
         if let Some(state) = &mut self.state {
             // A Java leader deletes a node that it has found expired, even if a write arrives in between.
-            if !has_outlived_ttl(self.known.mode, state.touched_ns, returned_ns) {
+            if !(self.history.has_java && has_outlived_ttl(self.known.mode, state.touched_ns, returned_ns)) {
                 state.touched_ns = sent_ns;
             }
             state.version = stat.map_or(state.version + 1, |stat| stat.version);

@@ -119,6 +119,8 @@ pub struct Report {
 /// The requests and replies recorded by all clients, and the facts that the checks derive from them.
 struct History<'a> {
     records: &'a [Record],
+    /// Whether a Java server has taken part, whose known faults are no violations.
+    has_java: bool,
     /// Zxids of writes that got no reply but are known to have been executed, keyed by the write's index in the
     /// history.
     resolved: BTreeMap<usize, i64>,
@@ -171,8 +173,14 @@ impl History<'_> {
 /// Checks all clients' requests and replies against ZooKeeper's guarantees. Each client's records must be in send
 /// order.
 pub fn check(records: &[Record]) -> Report {
+    check_beside(records, false)
+}
+
+/// Like [`check`], for a run in which a Java server may have taken part.
+pub fn check_beside(records: &[Record], has_java: bool) -> Report {
     let mut history = History {
         records,
+        has_java,
         resolved: BTreeMap::new(),
         resolved_stats: BTreeMap::new(),
         closed: BTreeMap::new(),

@@ -142,6 +142,7 @@ pub struct Member {
     is_paused: bool,
     /// Whether the test has damaged this member's files.
     was_damaged: bool,
+    pub(super) has_run_java: bool,
 }
 
 impl Member {
@@ -176,6 +177,7 @@ impl Member {
             process: None,
             is_paused: false,
             was_damaged: false,
+            has_run_java: program != Product::Zebu,
         })
     }
 
@@ -197,6 +199,7 @@ impl Member {
     /// Switches the member to another server implementation the next time it starts. Its data is kept.
     pub fn change_program(&mut self, program: Product) {
         self.program = program;
+        self.has_run_java |= program != Product::Zebu;
     }
 
     /// Returns the address that clients connect to.

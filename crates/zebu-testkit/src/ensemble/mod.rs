@@ -79,6 +79,8 @@ impl Default for Setup {
 #[derive(Debug)]
 pub struct Ensemble {
     members: Vec<Member>,
+    /// Whether a member that was taken out has run Java.
+    had_java: bool,
 }
 
 /// The ends of the members' logs, as the context of an error.
@@ -118,7 +120,10 @@ impl Ensemble {
                 workspace, &folder, sid, *program, setup, place, places,
             )?);
         }
-        Ok(Self { members })
+        Ok(Self {
+            members,
+            had_java: false,
+        })
     }
 
     /// Returns all members. A member's index is its position in this slice.
@@ -186,7 +191,13 @@ impl Ensemble {
     /// Removes the member with this server id from the list, without stopping it. The indexes of later members change.
     /// Returns `None` if there is no such member.
     pub fn take(&mut self, sid: u8) -> Option<Member> {
+        self.had_java = self.has_run_java();
         self.position(sid).map(|index| self.members.remove(index))
+    }
+
+    /// Returns whether any present or former member has run Java.
+    pub fn has_run_java(&self) -> bool {
+        self.had_java || self.members.iter().any(|member| member.has_run_java)
     }
 
     /// Appends a member to the ensemble's member list.

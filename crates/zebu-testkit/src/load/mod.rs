@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 
-use crate::check::{Property, Report, Violation, check};
+use crate::check::{Property, Report, Violation, check_beside};
 use crate::client::{Mode, Op, Session, code};
 use crate::history::{Answer, Outcome, Record, Request};
 use crate::random::Random;
@@ -176,8 +176,8 @@ impl Load {
     }
 
     /// Checks the clients' requests and replies so far against ZooKeeper's guarantees.
-    pub fn judge(&self) -> Report {
-        let mut report = check(&self.records);
+    pub fn judge(&self, has_java: bool) -> Report {
+        let mut report = check_beside(&self.records, has_java);
         report.violations.extend(self.complaints());
         report
     }

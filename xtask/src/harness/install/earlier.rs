@@ -10,7 +10,7 @@ use zebu_testkit::workspace::Workspace;
 use crate::harness::cargo;
 use crate::harness::context::Context;
 
-const COMMIT: &str = "e66b5815";
+const COMMIT: &str = "5e57e973";
 
 fn folder(workspace: &Workspace) -> PathBuf {
     workspace.target().join(format!("zebu-{COMMIT}"))

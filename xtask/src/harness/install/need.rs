@@ -57,7 +57,7 @@ pub enum Need {
     JavaClientTests,
     /// The `strace` tool, which records system calls.
     Strace,
-    /// Python 3 with its whole standard library, which includes `venv`.
+    /// Python 3.
     Python,
     /// ruff and mypy, in a Python environment.
     PythonLinters,
@@ -209,9 +209,7 @@ impl Need {
             Self::Dubbo => downloads::has_libraries(workspace, "passwords", downloads::dubbo(workspace)),
             Self::FirefoxAndNginx => exist(&["/usr/bin/firefox-esr", "/usr/sbin/nginx"]),
             Self::Strace => answers("strace", &["true"]),
-            Self::Python => {
-                is_recent("python3", "--version", [3, 15]) && answers("python3", &["-c", "import venv, ensurepip"])
-            }
+            Self::Python => is_recent("python3", "--version", [3, 15]),
             Self::PythonLinters => is_installed(workspace, LINTERS),
             Self::Chdb => is_installed(workspace, CHDB),
             Self::ClickHouse => is_installed(workspace, CLICKHOUSE),

@@ -39,9 +39,6 @@ pub struct Options {
     /// Mix this earlier build of zebu with the new one, instead of Java servers
     #[arg(long, value_name = "BINARY")]
     upgrade_from: Option<PathBuf>,
-    /// Expect the earlier build to raise versions and counters one by one, as the first builds did
-    #[arg(long, requires = "upgrade_from")]
-    in_steps: bool,
 }
 
 impl Suite for Options {
@@ -56,10 +53,8 @@ impl Suite for Options {
             return step(context);
         };
         let (old, new) = (path::absolute(old)?, context.workspace().zebu_binary());
-        let case = |name, builds, pace| launch::case(context, name, |folder| two_builds(context, folder, builds, pace));
-        let pace = if self.in_steps { Pace::InSteps } else { Pace::AtOnce };
-        let old_leads = case("the earlier build leads", [&old, &new], pace);
-        Ok(old_leads.plus(case("the new build leads", [&new, &old], Pace::AtOnce)))
+        let case = |name, builds| launch::case(context, name, |folder| two_builds(context, folder, builds));
+        Ok(case("the earlier build leads", [&old, &new]).plus(case("the new build leads", [&new, &old])))
     }
 }
 
@@ -101,7 +96,7 @@ pub fn step(context: &Context) -> Result<Tally> {
 }
 
 /// Copies through an ensemble in which one follower runs another build than the leader.
-fn two_builds(context: &Context, folder: &Path, [leader, follower]: [&PathBuf; 2], pace: Pace) -> Result<String> {
+fn two_builds(context: &Context, folder: &Path, [leader, follower]: [&PathBuf; 2]) -> Result<String> {
     let installed = folder.join("zebu");
     symlink(leader, &installed)?;
     let (workspace, places) = (
@@ -117,7 +112,7 @@ fn two_builds(context: &Context, folder: &Path, [leader, follower]: [&PathBuf; 2
         ensemble.member(0).stop(PATIENCE)?;
         ensemble.member(0).start()?;
         ensure!(ensemble.wait_until_all_serve(PATIENCE)? == 2, "the leader has changed");
-        copy_through_all(context, folder, &ensemble, round, pace).map_err(|error| ensemble.explain(error))?;
+        copy_through_all(context, folder, &ensemble, round, Pace::AtOnce).map_err(|error| ensemble.explain(error))?;
     }
     Ok(PASSED.to_owned())
 }

@@ -11,7 +11,6 @@ mod faults;
 mod run;
 
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::Result;
 use clap::Args;
@@ -22,7 +21,6 @@ use crate::harness::launch::{self, Suite};
 use crate::harness::programs;
 use faults::Fault;
 use zebu_testkit::plant::Plant;
-use zebu_testkit::random::Random;
 use zebu_testkit::workspace::Workspace;
 
 /// Options of `cargo xtask chaos`.
@@ -34,9 +32,9 @@ pub struct Options {
     /// Duration of the faults, in seconds; the run takes about half a minute longer
     #[arg(long, default_value_t = 60)]
     seconds: u64,
-    /// Random seed (default: taken from the clock)
-    #[arg(long)]
-    seed: Option<u64>,
+    /// Random seed
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
     /// Implementation to run: zebu, java-3.9.5, java-3.8.6, java-3.8.0, java-3.9.6, or mixed (the first three); a
     /// comma-separated list is distributed round-robin across the servers
     #[arg(long, default_value = "zebu")]
@@ -89,14 +87,13 @@ impl Suite for Options {
             return run::judge_folder(folder, self).map(Tally::of);
         }
         let programs = programs::servers(&self.program, usize::from(self.servers))?;
-        let seed = self.seed.unwrap_or_else(new_seed);
+        let seed = self.seed;
         println!("{} servers of {}, seed {seed}", self.servers, self.program);
         run::run(context.workspace(), self, &programs, seed).map(Tally::of)
     }
 }
 
-/// Runs the chaos tests as a step of `cargo xtask test`: two runs with fixed seeds and one with a new seed, three
-/// minutes in total.
+/// Runs the chaos tests as a step of `cargo xtask test`: three runs of a minute each.
 ///
 /// # Errors
 /// When the test harness itself fails.
@@ -104,16 +101,9 @@ pub fn step(context: &Context) -> Result<Tally> {
     let lines = [
         "chaos --haste 3 --servers 3 --seed 1",
         "chaos --haste 3 --servers 5 --seed 2",
-        "chaos --haste 3 --servers 3",
+        "chaos --haste 3 --servers 3 --seed 3",
     ];
     launch::isolated(context, lines.map(str::split_whitespace))
-}
-
-/// Returns a clock-based seed that is short enough to type.
-fn new_seed() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let nanos = u64::try_from(now.as_nanos()).unwrap_or(0);
-    Random::new(nanos).below(1_000_000)
 }
 
 /// Returns the folder for the files of a run.

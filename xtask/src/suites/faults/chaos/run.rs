@@ -149,7 +149,7 @@ fn under_load(faults: &mut Faults, options: &Options, random: &mut Random, folde
         })
         .and_then(|calm_ns| Ok((calm_ns, load.finish(&servers, 0)?)));
     history::write(folder, load.records())?;
-    let report = load.judge();
+    let report = load.judge(options.program != "zebu");
     let (calm_ns, (_, mut violations)) = outcome?;
     let trees = servers
         .iter()
@@ -220,7 +220,7 @@ pub(super) fn judge_folder(folder: &Path, options: &Options) -> Result<bool> {
         .plant
         .map(|plant| plant.put(&mut records).map(|what| (plant, what)))
         .transpose()?;
-    let report = check::check(&records);
+    let report = check::check_beside(&records, options.program != "zebu");
     print(&report);
     let mut wrong: Vec<String> = report.violations.iter().map(ToString::to_string).collect();
     wrong.extend(stale_reads(&records, options)?);

@@ -4,7 +4,6 @@
 use std::fs::{self, OpenOptions};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
 
@@ -161,10 +160,9 @@ const CASES: &[Case] = &[
 /// # Errors
 /// Never. Every error counts as a failed check.
 pub fn run(context: &Context) -> Result<Tally> {
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut tally = Tally::default();
     for (index, case) in CASES.iter().enumerate() {
-        match suffer(context, case, clock.as_secs(), index) {
+        match suffer(context, case, super::SEED, index) {
             Ok(said) => {
                 context.say(&format!("{}: {said}", case.name));
                 tally.passed += 1;

@@ -6,7 +6,6 @@
 
 use std::path::PathBuf;
 use std::process::Command;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 
@@ -179,10 +178,9 @@ const FAULTS: &[Fault] = &[
 /// When the fault injection library cannot be built.
 pub fn run(context: &Context) -> Result<Tally> {
     let library = build(context)?;
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut tally = Tally::default();
     for (number, fault) in FAULTS.iter().enumerate() {
-        match fail(context, fault, &library, clock.as_secs(), number) {
+        match fail(context, fault, &library, super::SEED, number) {
             Ok(said) => {
                 context.say(&format!("{}: {said}", fault.name));
                 tally.passed += 1;

@@ -363,7 +363,7 @@ impl Life {
 
     /// Runs the checker on the clients' histories. Fails on any violation, including those passed in `violations`.
     fn check(&mut self, mut violations: Vec<Violation>) -> Result<()> {
-        let report = self.load.judge();
+        let report = self.load.judge(false);
         self.figures.acknowledged = report.writes;
         self.figures.unanswered = report.unknown;
         self.figures.unanswered_done = report.resolved;

@@ -15,8 +15,6 @@ pub mod damage;
 pub mod faults;
 mod life;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use anyhow::Result;
 use clap::Args;
 
@@ -85,6 +83,9 @@ const SETUPS: &[Setup] = &[
     },
 ];
 
+/// The seed of the steps in CI.
+const SEED: u64 = 1;
+
 /// Options of `cargo xtask crash`.
 #[derive(Args, Clone, Debug)]
 pub struct Options {
@@ -92,8 +93,8 @@ pub struct Options {
     #[arg(long, default_value_t = ROUNDS)]
     rounds: u64,
     /// Random seed (the exact timing of kills still varies between runs)
-    #[arg(long)]
-    seed: Option<u64>,
+    #[arg(long, default_value_t = SEED)]
+    seed: u64,
     /// Number of servers to run in parallel
     #[arg(long, default_value_t = LANES)]
     lanes: usize,
@@ -112,7 +113,7 @@ pub struct Options {
 pub fn run(context: &Context) -> Result<Tally> {
     let options = Options {
         rounds: ROUNDS,
-        seed: None,
+        seed: SEED,
         lanes: LANES,
         setup: String::new(),
         end: None,
@@ -129,10 +130,7 @@ impl Suite for Options {
 }
 
 fn run_with(context: &Context, options: &Options) -> Result<Tally> {
-    let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seed = options
-        .seed
-        .unwrap_or(clock.as_secs() ^ u64::from(clock.subsec_nanos()));
+    let seed = options.seed;
     context.say(&format!("seed {seed}"));
     let mut tally = planted_faults(context, seed);
     let firsts: Vec<u64> = (0..options.rounds).step_by(ROUNDS_PER_LIFE.try_into()?).collect();

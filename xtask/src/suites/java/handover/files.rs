@@ -76,6 +76,15 @@ impl Image {
         Ok(())
     }
 
+    /// Returns whether a snapshot ends with the path `/`, which is Java's test for a whole one. Compressed ones count as whole.
+    pub(super) fn has_whole_snapshot(&self) -> bool {
+        self.files.iter().any(|(path, bytes)| {
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            name.strip_prefix("snapshot.")
+                .is_some_and(|rest| rest.contains('.') || bytes.ends_with(b"\0\0\0\x01/"))
+        })
+    }
+
     /// Writes these files to a new folder. A file's trailing zeros become a sparse hole and take no space.
     pub(super) fn write(&self, root: &Path) -> Result<()> {
         fs::create_dir_all(root)?;

@@ -200,16 +200,12 @@ impl<'a> Lane<'a> {
         let mut alone = JavaAlone {
             copes: false,
             faults: BTreeSet::new(),
-            lacks_snapshot: false,
+            lacks_snapshot: !image.has_whole_snapshot(),
         };
         for release in PRODUCTS.iter().filter(|product| **product != Product::Zebu) {
             match self.live(lines, *release, image, &mut knowledge.clone()) {
                 Ok(_) => alone.copes = true,
-                Err(error) => {
-                    alone.faults.insert(kind(&error));
-                    alone.lacks_snapshot |=
-                        format!("{error:#}").contains("No snapshot found, but there are log entries");
-                }
+                Err(error) => _ = alone.faults.insert(kind(&error)),
             }
         }
         alone

@@ -44,7 +44,7 @@ pub(super) fn conclude(
 ) -> Result<Vec<String>> {
     let finished = load.finish(&ensemble.servers(), open);
     history::write(dir, load.records())?;
-    let report = load.judge();
+    let report = load.judge(ensemble.has_run_java());
     let (sessions, left) = finished?;
     let violations = left.iter().chain(&report.violations).map(ToString::to_string);
     let mut faults: Vec<String> = violations.take(SHOWN).collect();

@@ -145,9 +145,13 @@ pub(super) fn mismatched_while_loading(member: &Member) -> bool {
 
 /// Returns the errors in a member's log, except for the tolerated ones.
 pub(super) fn errors(member: &Member) -> Vec<String> {
+    let is_java = member.program() != Product::Zebu;
+    // An error of Java may be its own fault, so only a search looks at them.
+    if is_java && std::env::var_os("ZEBU_TEST_JAVA_LOGS").is_none() {
+        return Vec::new();
+    }
     let bytes = fs::read(member.log()).unwrap_or_default();
     let text = String::from_utf8_lossy(&bytes);
-    let is_java = member.program() != Product::Zebu;
     let lines: Vec<&str> = text.lines().collect();
     let behind = lines.iter().skip(1).chain([&""]);
     lines

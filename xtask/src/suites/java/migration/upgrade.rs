@@ -1,8 +1,5 @@
 //! Upgrades an ensemble with TLS and SASL between its servers from an older zebu: one server at a time, under load, and
 //! with unchanged files. No session may be lost.
-//!
-//! Servers with a mixture of certificates form an ensemble only while they verify no host names, which was the default of
-//! early builds. In those cases, each server gives up that setting at its upgrade.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -26,35 +23,17 @@ const STOP_WITHIN: Duration = Duration::from_secs(20);
 const REQUESTS: u64 = 300;
 /// Each server has its own key store in its working directory.
 const KEY_STORE: &str = "key.pem";
-const NO_VERIFICATION: &str = "ssl.quorum.hostnameVerification=false";
 
 /// An ensemble of three. The servers are upgraded in the order of their ids, and the last one leads at first.
 pub(super) struct Case {
-    /// For each server, whether its certificate fits its `server.N` line.
-    fits: [bool; 3],
     sasl: Sasl,
 }
 
-pub(super) const CASES: [Case; 5] = [
-    Case::new([true; 3], Sasl::Password),
-    Case::new([true; 3], Sasl::Kerberos),
-    Case::new([false; 3], Sasl::Password),
-    Case::new([false, true, true], Sasl::Password),
-    Case::new([true, false, false], Sasl::Password),
-];
+pub(super) const CASES: [Case; 2] = [Case { sasl: Sasl::Password }, Case { sasl: Sasl::Kerberos }];
 
 impl Case {
-    const fn new(fits: [bool; 3], sasl: Sasl) -> Self {
-        Self { fits, sasl }
-    }
-
     pub(super) fn name(&self) -> String {
-        let fitting = self.fits.iter().filter(|fits| **fits).count();
-        format!("{fitting} of 3 certificates fit{}", self.protection().name())
-    }
-
-    const fn is_mixed(&self) -> bool {
-        self.fits[0] != self.fits[1]
+        format!("an upgrade and back{}", self.protection().name())
     }
 
     const fn protection(&self) -> Protection {
@@ -79,7 +58,6 @@ impl Case {
         setup
             .lines
             .push("ssl.quorum.trustStore.location=../authority.pem".to_owned());
-        setup.lines.extend(self.is_mixed().then(|| NO_VERIFICATION.to_owned()));
         let authority = Authority::new("authority of the ensemble")?;
         fs::write(dir.join("authority.pem"), authority.pem())?;
 
@@ -87,59 +65,54 @@ impl Case {
         symlink(old, &installed)?;
         let workspace = context.workspace().with_zebu_binary(installed.clone());
         let mut ensemble = Ensemble::prepare(&workspace, dir, &setup, &[Product::Zebu; 3], &places)?;
-        for (member, fits) in ensemble.members().iter().zip(self.fits) {
-            let key = match fits {
-                true => authority.issue(&PKCS_ECDSA_P256_SHA256)?,
-                false => authority.issue_for(&["elsewhere.test"], &PKCS_ECDSA_P256_SHA256)?,
-            };
-            fs::write(member.folder().join(KEY_STORE), key)?;
+        for member in ensemble.members() {
+            fs::write(
+                member.folder().join(KEY_STORE),
+                authority.issue(&PKCS_ECDSA_P256_SHA256)?,
+            )?;
         }
         let mut run = || -> Result<Vec<String>> {
             ensemble.start_led_by(2, SERVES_WITHIN)?;
-            fs::remove_file(&installed)?;
-            symlink(new, &installed)?;
             let mut load = Load::new(&ensemble.servers(), &CLIENTS[..OPEN], Random::new(1))?;
-            load.during(|progress| self.upgrade(&mut ensemble, &authority, progress))?;
+            load.during(|progress| {
+                for program in [new, old, new] {
+                    fs::remove_file(&installed)?;
+                    symlink(program, &installed)?;
+                    restart_each(&mut ensemble, progress)?;
+                }
+                Ok(())
+            })?;
             let (_, left) = load.finish(&ensemble.servers(), 0)?;
-            let (report, lost) = (load.judge(), load.tally().expired);
+            let (report, lost) = (load.judge(false), load.tally().expired);
             ensure!(lost == 0, "{lost} sessions were lost");
             context.say(&format!("{} requests, {} writes", report.requests, report.writes));
             let violations = left.iter().chain(&report.violations).map(ToString::to_string);
-            Ok(violations.chain(tree::of_all(&ensemble.clients())?).collect())
+            let problems = violations.chain(tree::of_all(&ensemble.clients())?).collect();
+            mend_a_wrong_certificate(&mut ensemble, &authority).map(|()| problems)
         };
         let outcome = run();
         outcome.map_err(|error| ensemble.explain(error))
     }
-
-    fn upgrade(&self, ensemble: &mut Ensemble, authority: &Authority, progress: &Progress<'_>) -> Result<()> {
-        // A server whose certificate fits refuses the others, so in a mixture the first server loses the majority.
-        let is_mixed = self.is_mixed();
-        for index in 0..3 {
-            progress.more(REQUESTS)?;
-            ensemble.member(index).stop(STOP_WITHIN)?;
-            let file = ensemble.member(index).folder().join("zoo.cfg");
-            fs::write(&file, fs::read_to_string(&file)?.replace(NO_VERIFICATION, ""))?;
-            ensemble.member(index).start()?;
-            // A server joins a leader only if a majority confirms that leader. One that refuses the leader's only
-            // follower therefore waits for the next election, which the upgrade of the leader brings.
-            match is_mixed {
-                true => ensemble.wait_for_leader(SERVES_WITHIN)?,
-                false => ensemble.wait_until_all_serve(SERVES_WITHIN)?,
-            };
-        }
-        progress.more(REQUESTS)?;
-        if is_mixed {
-            reunite(ensemble, authority)?;
-        }
-        ensemble.wait_until_all_serve(SERVES_WITHIN)?;
-        progress.more(REQUESTS)
-    }
 }
 
-/// Checks that the first server is left out and that a log names the remedy. Then gives all servers fitting certificates,
-/// without a restart.
-fn reunite(ensemble: &Ensemble, authority: &Authority) -> Result<()> {
+fn restart_each(ensemble: &mut Ensemble, progress: &Progress<'_>) -> Result<()> {
+    for index in 0..3 {
+        progress.more(REQUESTS)?;
+        ensemble.member(index).stop(STOP_WITHIN)?;
+        ensemble.member(index).start()?;
+        ensemble.wait_until_all_serve(SERVES_WITHIN)?;
+    }
+    progress.more(REQUESTS)
+}
+
+/// Checks that a server with a certificate for another name is left out, and that a log names the remedy. Then follows
+/// that advice, without a restart.
+fn mend_a_wrong_certificate(ensemble: &mut Ensemble, authority: &Authority) -> Result<()> {
     const REMEDY: &str = "give that server a certificate with its name";
+    let (store, key) = (ensemble.member(0).folder().join(KEY_STORE), &PKCS_ECDSA_P256_SHA256);
+    ensemble.member(0).stop(STOP_WITHIN)?;
+    fs::write(&store, authority.issue_for(&["elsewhere.test"], key)?)?;
+    ensemble.member(0).start()?;
     let members = ensemble.members();
     ensemble.until("a log says why the first server is left out", SERVES_WITHIN, || {
         let names_remedy = members.iter().any(|member| member.log_tail(1000).contains(REMEDY));
@@ -150,10 +123,8 @@ fn reunite(ensemble: &Ensemble, authority: &Authority) -> Result<()> {
         !members[0].role().serves(),
         "a certificate for another name was accepted"
     );
-    for member in members {
-        let renewed = member.folder().join("renewed.pem");
-        fs::write(&renewed, authority.issue(&PKCS_ECDSA_P256_SHA256)?)?;
-        fs::rename(renewed, member.folder().join(KEY_STORE))?;
-    }
-    Ok(())
+    let renewed = store.with_extension("renewed");
+    fs::write(&renewed, authority.issue(key)?)?;
+    fs::rename(renewed, store)?;
+    ensemble.wait_until_all_serve(SERVES_WITHIN).map(drop)
 }

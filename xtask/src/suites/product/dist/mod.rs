@@ -145,7 +145,7 @@ fn lint(context: &Context) -> Result<()> {
     context
         .run(
             Command::new(actionlint)
-                .args(["nightly", "release", "test"].map(|name| format!(".github/workflows/{name}.yml"))),
+                .args(["findings", "nightly", "release", "test"].map(|name| format!(".github/workflows/{name}.yml"))),
         )
         .map(drop)
 }
