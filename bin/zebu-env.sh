@@ -9,8 +9,8 @@
 # Prints file $1 without a byte-order mark, with LF as line terminator, and converted from UTF-16.
 zebu_text() {
   case "$(od -An -N2 -tx1 <"$1" | tr -d ' ')" in
-    fffe | ??00) zebu_from_utf16 LE <"$1" ;;
-    feff | 00??) zebu_from_utf16 BE <"$1" ;;
+    fffe) zebu_from_utf16 LE <"$1" ;;
+    feff) zebu_from_utf16 BE <"$1" ;;
     *) cat <"$1" ;;
   esac | LC_ALL=C sed -e $'s/^\357\273\277//' -e $'s/\r$//' | LC_ALL=C tr '\r' '\n'
 }

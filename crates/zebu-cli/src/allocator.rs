@@ -10,6 +10,7 @@
 #![allow(unsafe_code, reason = "an allocator cannot be written without it")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use libmimalloc_sys::{mi_collect, mi_option_page_reclaim_on_free, mi_option_set_default};
@@ -23,6 +24,8 @@ static ALLOCATOR: Allocator = Allocator;
 /// block keeps alive. Beyond that, their memory is reused for new pages, which may never fill it.
 const KEPT_BYTES_MAX: usize = 80 << 10;
 
+/// The line for standard error. Without one, a failed allocation aborts the process.
+pub(crate) static LAST_WORDS: OnceLock<&str> = OnceLock::new();
 static IS_TIGHT: AtomicBool = AtomicBool::new(false);
 /// Whether the process was started with huge pages.
 #[cfg(target_os = "linux")]
@@ -119,9 +122,19 @@ unsafe fn discard(block: *mut u8, size: usize) {
 #[inline(always)]
 fn granted(block: *mut u8) -> *mut u8 {
     if block.is_null() {
-        crate::common::memory::exhausted();
+        exhausted();
     }
     block
+}
+
+/// Ends the process if it has [`LAST_WORDS`], and otherwise returns. Allocates nothing.
+#[cold]
+pub(crate) fn exhausted() {
+    if let Some(message) = LAST_WORDS.get() {
+        // Another thread may hold the lock of standard error. If the write fails, the exit code remains.
+        let _ = rustix::io::write(std::io::stderr(), message.as_bytes());
+        signal_hook::low_level::exit(1);
+    }
 }
 
 struct Allocator;

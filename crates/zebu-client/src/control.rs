@@ -82,10 +82,9 @@ pub struct State {
     pub leader: Option<i64>,
     /// The servers that this server knows to be running.
     pub peers: Vec<i64>,
-    /// The servers that have a vote. Earlier releases do not tell.
-    #[serde(default)]
+    /// The servers that have a vote.
     pub voters: Vec<i64>,
-    /// The number of znodes of a server without a leader. Earlier releases do not tell.
+    /// The number of znodes of a server without a leader.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u64>,
     /// Likewise, its last zxid.
@@ -102,23 +101,20 @@ pub struct State {
     /// The number of connections that have a session or wait for one.
     pub clients: usize,
     /// How many of these clients a drain has given up on, because they keep returning.
-    #[serde(default)]
     pub clients_staying: usize,
     /// Whether a drain has turned a client away within the last [`RETURN_MS`].
-    #[serde(default)]
     pub clients_may_return: bool,
-    /// The number of clients that the server has disconnected while it had no leader. Earlier releases do not count.
-    pub clients_lost: Option<u64>,
+    /// The number of clients that the server has disconnected while it had no leader.
+    pub clients_lost: u64,
     /// Only after a drain has begun: whether the leader has confirmed that the others are a quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked: Option<bool>,
     /// The list of servers, if the caller may see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<String>,
-    /// The ids in that list, which every caller may see. Earlier releases do not tell.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub member_ids: Option<Vec<i64>>,
-    /// What the server's tree holds. Earlier releases do not tell.
+    /// The ids in that list, which every caller may see.
+    pub member_ids: Vec<i64>,
+    /// What the server's tree holds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub data: Option<Data>,
 }
@@ -415,9 +411,10 @@ mod tests {
     }
 
     #[test]
-    fn state_of_earlier_and_later_releases_is_read() {
-        let text = r#"{"id":1,"mode":"leader","leader":1,"peers":[2,1],"draining":false,"clients":4,"new":0}"#;
+    fn state_with_a_field_of_a_later_release_is_read() {
+        let text = r#"{"id":1,"mode":"leader","leader":1,"peers":[2,1],"voters":[1,2],"member_ids":[1,2],"draining":false,
+            "clients":4,"clients_staying":0,"clients_may_return":false,"clients_lost":0,"new":0}"#;
         let state: State = serde_json::from_str(text).unwrap();
-        assert_eq!((state.clients, state.clients_lost, state.checked), (4, None, None));
+        assert_eq!((state.clients, state.checked), (4, None));
     }
 }

@@ -1,11 +1,19 @@
-//! Decodes small text files in the encodings that editors and shells use.
+//! Turns the small files that people write into text.
 //!
-//! Every file that a person writes (settings, passwords, JAAS, `krb5.conf`, PEM) passes through this module, so all of
-//! them may be UTF-8, UTF-16 or ISO 8859-1, with or without a byte-order mark, and with any kind of line terminator.
+//! A file is UTF-8, unless a byte-order mark says that it is UTF-16. Invalid bytes do no harm in a comment, so [`decode`]
+//! only marks them, and whoever takes a value from the text must [`check`] it. Only Java's properties files, which
+//! [`Text`] reads, may be ISO 8859-1.
 
 use alloc::borrow::ToOwned;
 use alloc::string::String;
 use alloc::vec::Vec;
+
+use encoding_rs::UTF_8;
+
+/// A value has bytes that are not text. UTF-16 without a byte-order mark is such a case.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the text is not UTF-8; save it as UTF-8")]
+pub struct NotText;
 
 /// Returns the text of a file, without a byte-order mark, and with LF in place of CR LF and CR.
 ///
@@ -13,13 +21,31 @@ use alloc::vec::Vec;
 /// assert_eq!(zebu_proto::text::decode(b"\xff\xfea\0\r\0\n\0"), "a\n");
 /// ```
 pub fn decode(bytes: &[u8]) -> String {
-    let text = Text::decode(bytes.to_vec()).whole();
-    let text = text.replace("\r\n", "\n").replace('\r', "\n");
+    let text = UTF_8.decode(bytes).0.replace("\r\n", "\n").replace('\r', "\n");
     // Concatenating files leaves byte-order marks at the start of later lines.
     text.replace("\n\u{feff}", "\n")
 }
 
-/// A file's text, and how it was encoded.
+/// Passes on a value that [`decode`] or a lossy conversion has yielded.
+///
+/// # Errors
+/// If its bytes were not text.
+pub fn check<T: AsRef<str>>(value: T) -> Result<T, NotText> {
+    match value.as_ref().contains([char::REPLACEMENT_CHARACTER, '\0']) {
+        true => Err(NotText),
+        false => Ok(value),
+    }
+}
+
+/// Returns the content of a file that is a single value, such as a password, without the line breaks at its end.
+///
+/// # Errors
+/// If its bytes are not text.
+pub fn value(bytes: &[u8]) -> Result<String, NotText> {
+    check(decode(bytes).trim_end_matches('\n').to_owned())
+}
+
+/// The text of a properties file, and how it was encoded.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Text {
     /// The file's lines, including their original line terminators.
@@ -42,13 +68,12 @@ pub enum Encoding {
 }
 
 impl Text {
-    /// Decodes each line separately, because different lines may have been written by editors with different encodings.
+    /// Decodes each line separately. A comment in another encoding must not change the name of a data directory.
     pub fn decode(bytes: Vec<u8>) -> Self {
-        let mark = "\u{feff}".as_bytes();
-        let (bytes, encoding) = match decode_utf16(&bytes) {
-            Some(text) => (text.into_bytes(), Encoding::Utf16),
-            None if bytes.starts_with(mark) => (bytes[mark.len()..].to_vec(), Encoding::Utf8WithMark),
+        let (bytes, encoding) = match encoding_rs::Encoding::for_bom(&bytes) {
             None => (bytes, Encoding::Utf8),
+            Some((encoding, mark)) if encoding == UTF_8 => (bytes[mark..].to_vec(), Encoding::Utf8WithMark),
+            Some(_) => (UTF_8.decode(&bytes).0.into_owned().into_bytes(), Encoding::Utf16),
         };
         let mut rest = bytes.as_slice();
         let mut latin_1 = Vec::new();
@@ -89,20 +114,6 @@ fn first_line_bytes(bytes: &[u8]) -> usize {
     }
 }
 
-/// Decodes a UTF-16 file. UTF-16 is recognized by a byte-order mark, or by a first character of ISO 8859-1 that takes
-/// two bytes. Returns `None` for other encodings.
-fn decode_utf16(bytes: &[u8]) -> Option<String> {
-    let (rest, unit): (_, fn([u8; 2]) -> u16) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        [1..=0xff, 0, ..] => (bytes, u16::from_le_bytes),
-        [0, 1..=0xff, ..] => (bytes, u16::from_be_bytes),
-        _ => return None,
-    };
-    let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-    Some(String::from_utf16_lossy(&units))
-}
-
 #[cfg(test)]
 mod tests {
     use alloc::format;
@@ -121,8 +132,6 @@ mod tests {
             (with_mark.as_bytes().to_vec(), Encoding::Utf8WithMark),
             (utf16(u16::to_le_bytes, &with_mark), Encoding::Utf16),
             (utf16(u16::to_be_bytes, &with_mark), Encoding::Utf16),
-            (utf16(u16::to_le_bytes, text), Encoding::Utf16),
-            (utf16(u16::to_be_bytes, text), Encoding::Utf16),
             (b"dataDir=/srv/gr\xf6\xdfe\n".to_vec(), Encoding::Utf8),
         ] {
             let read = Text::decode(bytes);
@@ -141,6 +150,14 @@ mod tests {
     #[test]
     fn line_terminators_and_marks_of_concatenated_files_are_normalized() {
         assert_eq!(decode("\u{feff}a\r\n\u{feff}b\rc\n".as_bytes()), "a\nb\nc\n");
+    }
+
+    #[test]
+    fn value_is_never_read_as_other_characters() {
+        assert_eq!(value("\u{feff}größe\r\n".as_bytes()).unwrap(), "größe");
+        for bytes in [&b"gr\xf6\xdfe"[..], b"a\0b\0"] {
+            assert_eq!(value(bytes), Err(NotText));
+        }
     }
 
     proptest! {

@@ -62,7 +62,7 @@ pub(crate) struct Setup {
     pub(crate) is_java: bool,
     /// `keeper.enable`.
     pub(crate) has_keeper: bool,
-    /// The id for an ensemble that this process may found. `None` for Java and earlier releases, which have no identities.
+    /// The id for an ensemble that this process may found. `None` for Java, which has no identities.
     pub(crate) fresh_id: Option<EnsembleId>,
     /// Whether to inject frequent power failures during synchronization, while the server is saving the leader's data.
     pub(crate) is_interrupted: bool,

@@ -11,7 +11,7 @@
 //! | `copying <n>` | the leader's tree is being installed, and the old files become `damaged-<n>.<name>` | with the repair |
 //! | `copied` | the old files are aside, and the rest of the leader's history is still missing | with the repair |
 //!
-//! An unreadable stage counts as `waiting`. Java and earlier releases ignore the file.
+//! An unreadable stage counts as `waiting`. Java ignores the file.
 //!
 //! The file `zebu.accept-loss` tells the next start to continue with what can be read instead ([`Store::salvage`]).
 //! With the contents `copy <zxid>`, a server has left it for itself, and it covers only a history that ends there.

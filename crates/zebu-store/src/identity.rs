@@ -12,7 +12,7 @@
 //! fourth: the part of that history that was durable here. No leader takes it back, so a log that ends earlier is
 //! damaged. The last line is the Adler-32 of the lines before it, because one wrong digit would lock the member out.
 //!
-//! Java and earlier releases of zebu ignore the file, so they can replace the history and leave the file behind. To
+//! Java ignores the file, so it can replace the history and leave the file behind. To
 //! notice that, a member ends `currentEpoch` with a line break. All servers read such a file, and the others write it
 //! without one whenever they synchronize with a leader. An identity without the line break becomes tentative.
 

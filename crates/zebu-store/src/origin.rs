@@ -8,8 +8,8 @@
 //! | `zebu.copied` | the end of a member's live copy, and of its markers | a standalone server has started from that copy |
 //! | `zebu.refused` | the end of a member's history, and a zxid in it | a leader has failed to show that transaction, or with 0, had another identity |
 //!
-//! Each holds two hexadecimal numbers and their Adler-32. A damaged file counts as missing. Java and earlier releases
-//! ignore the files, so the last four are believed only while they fit the history.
+//! Each holds two hexadecimal numbers and their Adler-32. A damaged file counts as missing. Java
+//! ignores the files, so the last four are believed only while they fit the history.
 
 use std::io;
 use std::sync::{MutexGuard, PoisonError};

@@ -137,7 +137,7 @@ impl OwnSide<'_> {
             // leader sends a tree, or a second testimony before its log.
             None if is_same => Verdict::Unknown,
             _ if own.is_some() || leaders.is_firm() => Verdict::Doubtful,
-            // Without any firm identity, servers are just leaving Java or an earlier release. They trust zxids, as before.
+            // Without any firm identity, servers are just leaving Java. They trust zxids, as Java does.
             _ => Verdict::Unknown,
         }
     }

@@ -141,7 +141,7 @@ struct Answer {
     is_superseded: bool,
     /// Whether the voter could not be reached since.
     is_gone: bool,
-    /// `None` for Java and earlier releases.
+    /// `None` for Java.
     holder: Option<Holder>,
     leader: Option<Sid>,
     vote: Vote,
@@ -345,7 +345,7 @@ impl RollCall {
         answer.is_some_and(|answer| answer.holder.is_some() && !answer.is_firm && answer.last_zxid == Zxid::ZERO)
     }
 
-    /// Returns what `sid` has said about its data. Java and earlier releases say nothing.
+    /// Returns what `sid` has said about its data. Java says nothing.
     pub(crate) fn data_of(&self, sid: Sid) -> Option<Inventory> {
         Some(self.answers.get(&sid)?.holder?.data)
     }

@@ -97,7 +97,7 @@ impl Target {
             .any(|name| name == MANIFEST || Part::number_of(name).is_some())
     }
 
-    /// Returns a warning if the AWS tools would sign as another identity. It is also logged at the first request.
+    /// Returns a warning if the settings name several sources of credentials. It is also logged at the first request.
     pub fn warning(&self) -> Option<String> {
         let Self::S3 { options, .. } = self else { return None };
         s3::warning(options, &std::env::vars_os().collect())

@@ -155,7 +155,7 @@ mod tests {
             op: txn.op(),
         };
         let digest = None;
-        let (has_risen, part) = std::thread::scope(|scope| {
+        let (has_risen, end) = std::thread::scope(|scope| {
             let saving = scope.spawn(|| save.run());
             shows("snapshots_total 1");
             let store = Store::open(Arc::new(RealDisk), StoreOptions::new(&data)).unwrap();
@@ -167,8 +167,11 @@ mod tests {
             std::fs::rename(&data, dir.path().join("gone")).unwrap();
             let has_risen = shows("lag_seconds 2.");
             save.stop.store(true, Relaxed);
-            (has_risen, saving.join().unwrap().unwrap())
+            (has_risen, saving.join().unwrap())
         });
+        assert!(matches!(end, Err(crate::save::SaveError::Behind)));
+        let archive = crate::archive::Archive::open(&save.target).unwrap();
+        let part = archive.parts().last().unwrap();
         assert!(has_risen && part.last.zxid == header.zxid && part.until_ms < header.time.0);
     }
 }

@@ -9,7 +9,6 @@ use std::io::{self, Write as _};
 use std::path::Path;
 use std::{env, fs};
 
-use zebu_proto::text;
 use zebu_server::config::image::{self, Company, IGNORE, Plan, Server, Start, Volumes, without_windows_marks};
 use zebu_server::config::{Config, LogFormat};
 use zebu_store::VERSION_DIR;
@@ -85,10 +84,7 @@ pub(crate) fn is_empty(folder: &Path) -> bool {
 }
 
 pub(crate) fn environment() -> BTreeMap<String, String> {
-    let decode = |it: OsString| {
-        it.into_string()
-            .unwrap_or_else(|it| text::decode(it.as_encoded_bytes()))
-    };
+    let decode = |it: OsString| it.to_string_lossy().into_owned();
     env::vars_os()
         .map(|(name, value)| (decode(name), decode(value)))
         .collect()

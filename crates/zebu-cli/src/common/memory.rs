@@ -3,10 +3,10 @@
 //! Commands load a tree or a subtree before they change anything, and no estimate says how much memory that takes. Nothing
 //! is cleaned up here: what a command writes must survive a kill anyway.
 
-use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
+use crate::allocator;
 use crate::common::json;
 
 macro_rules! why {
@@ -21,12 +21,9 @@ const RESERVE_BYTES_MAX: u64 = 32 << 20;
 /// A command takes less memory than this in a millisecond.
 const BYTES_PER_MS: u64 = 4 << 20;
 
-/// The line for standard error. Without one, a failed allocation aborts the process.
-static MESSAGE: OnceLock<&str> = OnceLock::new();
-
 /// Makes a failed allocation end the process with a message, and with the exit code 1.
 pub(crate) fn refuse_when_exhausted() {
-    MESSAGE.get_or_init(|| match json::is_requested() {
+    allocator::LAST_WORDS.get_or_init(|| match json::is_requested() {
         true => concat!("{\"error\":{\"message\":\"", why!(), "\"}}\n"),
         false => concat!("error: ", why!(), "\n"),
     });
@@ -43,18 +40,8 @@ pub(crate) fn watch_control_group() {
         while let Some(free) = zebu_server::free_in_control_group() {
             match free.checked_sub(reserve) {
                 Some(room) => thread::sleep(Duration::from_millis((room / BYTES_PER_MS).clamp(2, 1000))),
-                None => return exhausted(),
+                None => return allocator::exhausted(),
             }
         }
     });
-}
-
-/// Ends the process after [`refuse_when_exhausted`], and otherwise returns. Allocates nothing.
-#[cold]
-pub(crate) fn exhausted() {
-    if let Some(message) = MESSAGE.get() {
-        // Another thread may hold the lock of standard error. If the write fails, the exit code remains.
-        let _ = rustix::io::write(std::io::stderr(), message.as_bytes());
-        signal_hook::low_level::exit(1);
-    }
 }

@@ -62,3 +62,8 @@ pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
 pub(crate) fn say(name: &str, text: impl Display) {
     json::note(visible_text(&format!("zebu {name}: {text}")));
 }
+/// Quotes a word for a command that the user may paste into a shell.
+pub(crate) fn quoted(word: &str) -> String {
+    let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
+    quoted.unwrap_or_default().into_owned()
+}

@@ -104,7 +104,7 @@ test_znodes_are_deleted_for_a_learner_without_memory() {
   all_have_the_data 3
 }
 
-test_refusals_to_drain_by_an_earlier_zebu_and_by_the_leader_are_overridden() {
+test_refusal_of_the_leader_to_drain_is_overridden() {
   export ZEBU_AUTH=super:secret
   launch_three
   soon zebu put /kept 1
@@ -112,9 +112,7 @@ test_refusals_to_drain_by_an_earlier_zebu_and_by_the_leader_are_overridden() {
   # Without the client ports of the others, the command cannot see for itself who is draining.
   local id
   id=$(leader)
-  disguise $((PORT + id - 1)) ';127.0.0.1:\d+' '' clients_lost unknown
-  soon advises 'runs an earlier zebu.*use (--force)' zebu drain -s "$(<relay)"
-  soon zebu drain -s "127.0.0.1:$((PORT + id - 1))" "${BASH_REMATCH[1]}"
+  soon zebu drain -s "127.0.0.1:$((PORT + id - 1))" --force
   soon leader
   id=$(leader)
   disguise $((PORT + id - 1)) ';127.0.0.1:\d+' ''

@@ -112,10 +112,10 @@ test_lost_quorum_is_restored_from_the_survivor() {
   halt 2
   halt 3
   rm -r {2,3}/version-2
-  soon advises 'quorum-loss.md' zebu status "$ZEBU_SERVER"
+  soon advises 'damage.md#lost-quorum' zebu status "$ZEBU_SERVER"
   launch 2 -D db.autocreate=false
-  soon advises 'only if that data is lost for good, follow docs/quorum-loss.md' zebu status "$ZEBU_SERVER"
-  soon advises 'if too few have data, see quorum-loss.md' zebu word srvr "127.0.0.1:$((PORT + 1))"
+  soon advises 'only if that data is lost for good, follow docs/damage.md#lost-quorum' zebu status "$ZEBU_SERVER"
+  soon advises 'if too few have data, see damage.md#lost-quorum' zebu word srvr "127.0.0.1:$((PORT + 1))"
   halt 2
   halt 1
   advises $'zebu restore --from [^\n]*--config [^\n]*' zebu restore --from 1 --config 1.cfg
@@ -207,7 +207,7 @@ test_empty_members_begin_without_the_voter_that_has_data() {
   prints 1 zebu shell --from 1 get /kept
 }
 
-# Stops the members 1 to 3, and rebuilds them from the data of this member, as docs/quorum-loss.md says.
+# Stops the members 1 to 3, and rebuilds them from the data of this member, as docs/damage.md#lost-quorum says.
 rebuild_from() {
   local id
   for id in 1 2 3; do halt $id; done

@@ -112,9 +112,9 @@ test_unreadable_znode_is_restored_with_a_login() {
   begin
   zebu backup save --config zoo.cfg --to backup
   zebu shell <<<$'set /kept 2\nsetAcl /kept world:anyone:c'
-  advises 'Log in with (--auth-file).* run the command again' zebu restore --from backup --path /kept
+  advises 'Nothing was changed. Log in with (--auth-file)' zebu restore --from backup --path /kept
   echo super:secret >login
-  advises 'again with (--overwrite)' zebu restore --from backup --path /kept "${BASH_REMATCH[1]}" login
+  advises 'them too with (--overwrite)' zebu restore --from backup --path /kept "${BASH_REMATCH[1]}" login
   zebu restore --from backup --path /kept --auth-file login "${BASH_REMATCH[1]}"
   prints 1 zebu get /kept
 }

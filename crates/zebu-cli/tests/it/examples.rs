@@ -231,21 +231,23 @@ fn examples_of_the_shell_run() {
                 "cp" | "mv" => "create /app/old\ncreate /staging\ncreate /staging/config",
                 "delete" | "set" => &"set /app/greeting a\n".repeat(3),
                 "delquota" | "listquota" => "setquota -N 100 /app",
-                "redo" => "delete /app/greeting",
                 "import" => "export /app app.jsonl",
+                _ => "",
+            };
+            let in_session = match name {
+                "redo" => "ls /\nls /\nls /\nls /",
                 "removewatches" => "get -w /app",
                 _ => "",
             };
             let tree = "deleteall /app\ncreate /app\ncreate /app/greeting\ncreate /app/config\ncreate /locks";
             let line = localized(&line, &places);
-            terminal.write(
-                "script",
-                format!("addauth digest {}\n{tree}\n{before}\n{line}\nquit\n", superuser::LOGIN),
-            );
+            let login = format!("addauth digest {}", superuser::LOGIN);
+            terminal.write("before", format!("{login}\n{tree}\n{before}\n"));
+            terminal.write("script", format!("{login}\n{in_session}\n{line}\nquit\n"));
             // This example shows that a watch is left on a missing node.
             let code = line.contains("not-there-yet").into();
             terminal.says(
-                "rm -f app.jsonl; zebu shell <script || { cat script >&2; exit 1; }",
+                "rm -f app.jsonl; zebu shell <before >/dev/null 2>&1; zebu shell <script || { cat script >&2; exit 1; }",
                 code,
                 "",
             );

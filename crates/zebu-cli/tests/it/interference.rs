@@ -182,9 +182,14 @@ fn under_java_and_a_busy_parent_only_a_node_that_allows_no_child_needs_force() {
         ("find /p/shut -delete -force", ""),
         ("mv /p/b /b", ""),
     ] {
-        despite(&server, &terminal, Leader::Java, command, (0, words), || {
-            other.create_as("/p/n", b"", Mode::Sequential)
-        });
+        despite(
+            &server,
+            &terminal,
+            Leader::Java,
+            command,
+            (i32::from(!words.is_empty()), words),
+            || other.create_as("/p/n", b"", Mode::Sequential),
+        );
     }
     assert_eq!(terminal.ok("zebu shell find /p -name '[abjls]*' && zebu get /b"), "2");
 }
@@ -654,11 +659,11 @@ fn copy_names_a_target_that_would_vanish_if_it_is_a_container() {
     terminal.ok("zebu put /s own && zebu shell cp -keep --counters raise /p /s");
     assert!(terminal.ok("zebu shell stat /s").contains("cversion = 2\n"));
     terminal.says(
-        "zebu shell mv -overwrite /p /r",
+        "zebu shell mv -overwrite /p /t",
         0,
-        "not kept: /r (next sequence number 0 instead of 1;",
+        "not kept: /t (next sequence number 0 instead of 1;",
     );
-    assert!(terminal.ok("zebu shell stat /r").contains("cversion = 0\n"));
+    assert!(terminal.ok("zebu shell stat /t").contains("cversion = 0\n"));
 }
 
 #[test]

@@ -104,7 +104,7 @@ fn client_runs_without_the_login_of_the_server() {
 
 #[test]
 fn scripts_read_their_files_as_editors_save_them() {
-    let saves: [fn(&str) -> Vec<u8>; 6] = [
+    let saves: [fn(&str) -> Vec<u8>; 5] = [
         |text| text.into(),
         |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
         |text| text.replace('\n', "\r").into(),
@@ -115,7 +115,6 @@ fn scripts_read_their_files_as_editors_save_them() {
                 .flat_map(u16::to_le_bytes)
                 .collect()
         },
-        |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
     for save in saves {
         let dir = tempfile::tempdir().unwrap();

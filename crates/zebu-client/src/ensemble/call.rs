@@ -23,7 +23,7 @@ pub enum CallError {
     #[error("no answer: {0}")]
     Silent(String),
     /// The server knows no control requests.
-    #[error("this command needs a zebu server, and this one runs Java ZooKeeper or an earlier zebu")]
+    #[error("this command needs a zebu server, and this one runs Java ZooKeeper")]
     Unsupported,
     /// The answer is JSON, but not of the expected form.
     #[error("invalid answer: {0}")]
@@ -48,7 +48,7 @@ impl Ask {
         };
         let failure = match log_in(self, login, server) {
             Ok(dialogue) => return exchange(&request.line(), |line| dialogue.end_with(line)),
-            Err(CallError::Refused(404, _)) => "the server has no users for SASL, or is an earlier zebu".into(),
+            Err(CallError::Refused(404, _)) => "the server has no users for SASL".into(),
             Err(CallError::Refused(_, text)) => text,
             Err(error) => return Err(error),
         };

@@ -136,7 +136,7 @@ impl Survey {
     }
 
     /// Like [`Survey::take_by`], but opens no session on an empty ensemble. A server with data may still be on its way, and
-    /// Java servers and earlier releases would no longer give way to it.
+    /// Java servers would no longer give way to it.
     pub fn take_unnoticed(ask: &Ask, named: &[Server], query: impl Fn(&Server) -> Seen + Sync) -> Self {
         Self::take_with(ask, named, None, query, |one| match one.serves_nothing() {
             true => QuorumConfig::parse(&ask.call(&one.server, &GetState).ok()?.members?).ok(),
@@ -204,7 +204,7 @@ impl Survey {
 
     /// Returns how many clients each member has disconnected for lack of a leader since `before`, if any.
     pub fn clients_lost(&self, before: &Self) -> Vec<(Sid, u64)> {
-        let count = |survey: &Self, sid| survey.member(sid)?.state.as_ref()?.clients_lost;
+        let count = |survey: &Self, sid| Some(survey.member(sid)?.state.as_ref()?.clients_lost);
         // A leader with `leaderServes=no` is meant to send its clients away.
         let serves = |sid: &Sid| self.member(*sid).is_some_and(|one| one.served.is_ok());
         let members = self.list.members.keys().copied().filter(serves);

@@ -3,7 +3,7 @@
 //! The server refuses a delete if the znode has a child or another data version. A znode that was deleted and created
 //! again can have the same version, though. So each delete has a *condition* ([`Unchanged`]), which a zebu leader checks.
 //!
-//! All the rest is for a leader that refuses conditions: Java, or an earlier zebu. Comparing zxids shows a replacement
+//! All the rest is for a leader that refuses conditions: Java. Comparing zxids shows a replacement
 //! until the last round trip. After that, only the parent's sequence counter shows it, so the transaction begins with a
 //! *proof* of that counter: it creates a sequential child, and deletes it under the name that it must get. The child
 //! never exists outside of the transaction.

@@ -2,6 +2,7 @@
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
+use encoding_rs_io::{DecodeReaderBytes, DecodeReaderBytesBuilder};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Deserializer, Value};
@@ -81,11 +82,11 @@ fn reason(why: impl std::fmt::Display) -> String {
     why.to_string().chars().take(REASON_CHARS_MAX).collect()
 }
 
-/// Cuts a stream into JSON documents. It may have any encoding and any line breaks.
+type Utf8<R> = DecodeReaderBytes<R, Vec<u8>>;
+
+/// Cuts a stream into JSON documents. It may have a byte-order mark, and any line breaks.
 pub struct Lines<R> {
-    input: BufReader<io::Chain<Cursor<Vec<u8>>, R>>,
-    /// For UTF-16, the line feed, and the byte-order mark.
-    utf16: Option<([u8; 2], [u8; 2])>,
+    input: BufReader<io::Chain<Cursor<Vec<u8>>, Utf8<R>>>,
     /// Whole lines. Those before `start` are used up.
     text: String,
     start: usize,
@@ -99,15 +100,26 @@ impl<R: Read> Lines<R> {
     ///
     /// # Errors
     /// If the input is not an export in a known format.
-    pub fn open(mut input: R, room: u64) -> Result<Self, String> {
+    pub fn open(input: R, room: u64) -> Result<Self, String> {
+        let mut input = DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(input);
         let mut head = Vec::new();
         input
             .by_ref()
             .take(HEAD_BYTES_MAX)
             .read_to_end(&mut head)
             .map_err(reason)?;
-        let first = Deserializer::from_str(&text::decode(&head)).into_iter::<Value>().next();
+        let first = Deserializer::from_slice(&head).into_iter::<Value>().next();
         match &first.ok_or("it is empty")?.unwrap_or_default()["zebuExport"] {
+            Value::Null
+                if head
+                    .get(..2)
+                    .is_some_and(|start| start.contains(&0) && start.contains(&b'{')) =>
+            {
+                return Err(text::NotText.to_string());
+            }
             Value::Null => return Err(format!("it is not an export, which starts with {HEAD}")),
             version if !matches!(version.as_u64(), Some(1..=3)) => {
                 return Err(reason(format_args!(
@@ -117,11 +129,6 @@ impl<R: Read> Lines<R> {
             _ => {}
         }
         Ok(Self {
-            utf16: match head[..] {
-                [0xff, 0xfe, ..] | [_, 0, ..] => Some(([b'\n', 0], [0xff, 0xfe])),
-                [0xfe, 0xff, ..] | [0, ..] => Some(([0, b'\n'], [0xfe, 0xff])),
-                _ => None,
-            },
             input: BufReader::new(Cursor::new(head).chain(input)),
             text: String::new(),
             start: 0,
@@ -165,7 +172,8 @@ impl<R: Read> Lines<R> {
         self.text.drain(..std::mem::take(&mut self.start));
         let before = self.text.len();
         while self.text.len() < PIECE_BYTES.max(2 * before) {
-            let line = self.read_line().map_err(reason)?;
+            let (mut input, mut line) = (self.input.by_ref().take(self.document_bytes_max + 1), Vec::new());
+            input.read_until(b'\n', &mut line).map_err(reason)?;
             if (before + line.len()) as u64 > self.document_bytes_max {
                 let limit = size(self.document_bytes_max);
                 return Err(format!(
@@ -175,32 +183,17 @@ impl<R: Read> Lines<R> {
             }
             match str::from_utf8(&line) {
                 Ok("") => break,
-                Ok(line) if !line.starts_with('\u{feff}') => self.text.push_str(line),
-                _ => self.text.push_str(&text::decode(&line)),
+                Ok(line) => self.text.push_str(line),
+                Err(_) => {
+                    return Err(format!(
+                        "line {}: {}",
+                        self.line + self.text.matches('\n').count(),
+                        text::NotText
+                    ));
+                }
             }
         }
         Ok(self.text.len() > before)
-    }
-
-    /// Returns the next line in a form whose encoding can be recognized. Stops just beyond the size of a document.
-    fn read_line(&mut self) -> io::Result<Vec<u8>> {
-        let mut input = self.input.by_ref().take(self.document_bytes_max + 2);
-        let mut line = Vec::new();
-        let Some((feed, mark)) = self.utf16 else {
-            return input.read_until(b'\n', &mut line).map(|_| line);
-        };
-        let mut unit = [0; 2];
-        while unit != feed && !input.fill_buf()?.is_empty() {
-            match input.read_exact(&mut unit) {
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
-                result => result?,
-            }
-            if line.is_empty() && unit != mark {
-                line.extend(mark);
-            }
-            line.extend(unit);
-        }
-        Ok(line)
     }
 }
 

@@ -167,7 +167,9 @@ pub enum SubtreeError {
     #[error("{0} is ephemeral, and belongs to its session")]
     Ephemeral(String),
     /// The server would delete the only copy of a moved node.
-    #[error("{0} is a container or a TTL znode, unlike its source, so the moved data would expire; delete it first")]
+    #[error(
+        "{0} is a container or a TTL znode, unlike its source, so the moved data would expire; nothing was changed. Choose another target, or rename that znode first"
+    )]
     Expires(String),
     /// One of source and target contains the other.
     #[error("{0} and {1} overlap")]

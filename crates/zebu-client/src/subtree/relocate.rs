@@ -131,7 +131,7 @@ fn go_on(is_stopped: &dyn Fn() -> bool) -> Result<(), SubtreeError> {
     }
 }
 
-/// Fails if a node does not arrive at the target, or would expire there although it does not in the source.
+/// Fails if a node does not arrive at the target, or its value would expire there in another way than in the source.
 fn check_complete(items: &[Item]) -> Result<(), SubtreeError> {
     items.iter().try_for_each(
         |Item {
@@ -140,7 +140,9 @@ fn check_complete(items: &[Item]) -> Result<(), SubtreeError> {
              other_kind,
              ..
          }| match action {
-            _ if other_kind.is_some_and(|kind| kind != Owner::None) => Err(SubtreeError::Expires(node.path.clone())),
+            _ if other_kind.is_some_and(|kind| kind != Owner::None) && node.data.iter().flatten().next().is_some() => {
+                Err(SubtreeError::Expires(node.path.clone()))
+            }
             Action::Kept => Err(SubtreeError::Write(
                 node.path.clone(),
                 ClientError::Refused(ErrorCode::NodeExists),

@@ -33,10 +33,9 @@ pub use self::variables::without_windows_marks;
 pub use self::volumes::{Server, Volumes};
 use crate::model::one_line::OneLine;
 use crate::sources::system::SystemProperties;
+pub use crate::sources::system::{IN_IMAGE, is_on};
 use crate::sources::text::TextFile;
 
-/// Both images set this variable.
-pub const IN_IMAGE: &str = "ZEBU_IN_IMAGE";
 /// With `yes`, the user accepts that data in other folders is not used.
 pub const IGNORE: &str = "ZEBU_IGNORE_OTHER_DATA";
 const JAAS_KEY: &str = "java.security.auth.login.config";
@@ -323,12 +322,6 @@ impl Plan {
         self.new_id = Some(id);
         Ok(())
     }
-}
-
-/// Returns whether the value of a variable means yes.
-#[must_use]
-pub fn is_on(value: &str) -> bool {
-    matches!(&*value.trim().to_ascii_lowercase(), "1" | "yes" | "true")
 }
 
 fn names_members(key: &str) -> bool {

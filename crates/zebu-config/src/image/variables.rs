@@ -70,14 +70,18 @@ impl Variables {
             }
             match of_file {
                 Some(base) => files.push((name, base, value)),
-                None if is_ours => drop(values.insert(name.clone(), value.clone())),
+                None if is_ours => {
+                    let value = text::check(value).map_err(|error| Refusal::new(name, error))?;
+                    values.insert(name.clone(), value.clone());
+                }
                 None => {}
             }
         }
         let mut from_files = Vec::new();
         for (name, base, path) in files {
             let bytes = read_bytes(Path::new(path)).map_err(|error| Refusal::new(name, error))?;
-            let value = text::decode(&bytes).trim_end_matches('\n').to_owned();
+            let value =
+                text::value(&bytes).map_err(|error| Refusal::new(name, format!("the file {path:?}: {error}")))?;
             if value.trim().is_empty() {
                 return Err(Refusal::new(name, format!("the file {path:?} is empty")));
             }

@@ -133,22 +133,32 @@ impl Volumes {
     }
 
     pub(super) fn new(root: PathBuf, mountinfo: &str) -> Self {
-        let mounts = mountinfo.lines().filter_map(|line| {
-            let mut fields = line.split(' ').skip(3);
-            let (source, point) = (fields.next()?, fields.next()?);
+        let mounts = Self::mounts_in(mountinfo).filter_map(|(source, point, is_tmpfs)| {
             let is_anonymous = Self::is_anonymous(source);
-            let is_declared = ["/data", "/datalog"].contains(&point);
-            let is_system = ["/var", "/var/lib"].contains(&point);
+            let is_declared = ["/data", "/datalog"].contains(&&*point);
+            let is_system = ["/var", "/var/lib"].contains(&&*point);
             (point != "/").then(|| Mount {
-                point: point.replace("\\040", " ").into(),
+                point: point.into(),
                 is_attached: !(is_system || is_anonymous && is_declared),
                 is_from_image: is_anonymous || source.contains("/volumes/") && source.ends_with("/_data"),
-                is_tmpfs: source == "/" && line.contains(" - tmpfs "),
+                is_tmpfs: source == "/" && is_tmpfs,
             })
         });
         let mounts = Vec::from_iter(mounts);
         let images = Dialect::of_mounts(&mounts);
         Self { root, mounts, images }
+    }
+
+    /// Reads the text of `/proc/self/mountinfo`. Yields the root of each mount, its mount point, and whether it is a tmpfs.
+    pub fn mounts_in(mountinfo: &str) -> impl Iterator<Item = (&str, String, bool)> {
+        mountinfo.lines().filter_map(|line| {
+            let mut fields = line.split(' ').skip(3);
+            Some((
+                fields.next()?,
+                fields.next()?.replace("\\040", " "),
+                line.contains(" - tmpfs "),
+            ))
+        })
     }
 
     /// Returns whether the root of a mount, as in `mountinfo`, is an anonymous volume. Docker, podman, containerd and nerdctl

@@ -16,7 +16,9 @@ const HIDDEN: &str = "***";
 
 /// Returns the text of the file with `***` in place of each possible secret, or `None` if the file cannot be read.
 pub fn redacted_file(path: &Path) -> Option<String> {
-    redacted(&Text::decode(read_bytes(path).ok()?).whole())
+    // No secret would be recognized in UTF-16 without a byte-order mark.
+    let text = Text::decode(read_bytes(path).ok()?).whole();
+    redacted(&text).filter(|_| !text.contains('\0'))
 }
 
 fn redacted(text: &str) -> Option<String> {
@@ -132,7 +134,12 @@ mod tests {
         ] {
             for end in ["\n", "\r\n", "\r"] {
                 let text = format!("tickTime=1\n{lines}\ninitLimit=2\n").replace('\n', end);
-                let utf16: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+                let utf16: Vec<u8> = format!("\u{feff}{text}")
+                    .encode_utf16()
+                    .flat_map(u16::to_le_bytes)
+                    .collect();
+                std::fs::write(&path, &utf16[2..]).unwrap();
+                assert_eq!(redacted_file(&path), None);
                 for bytes in [text.as_bytes(), &utf16] {
                     std::fs::write(&path, bytes).unwrap();
                     let shown = redacted_file(&path).unwrap();

@@ -6,8 +6,8 @@ use std::io::Read;
 use std::path::Path;
 
 use zebu_proto::properties::{self, Pair};
-use zebu_proto::text::Encoding;
 pub(crate) use zebu_proto::text::Text;
+use zebu_proto::text::{self, Encoding};
 
 use crate::model::error::ConfigError;
 use crate::model::notice::{Notice, NoticeKind, Place};
@@ -25,6 +25,7 @@ impl TextFile {
     /// Reads the file at `path`. Adds a notice if Java ZooKeeper would decode the file differently.
     pub(crate) fn read(path: &Path, notices: &mut Vec<Notice>) -> Result<Self, ConfigError> {
         let text = Text::decode(read_bytes(path)?);
+        refuse_zeros(path, &text.whole())?;
         let at = |line| Place::File {
             path: path.to_owned(),
             line,
@@ -76,6 +77,21 @@ impl TextFile {
         }
         let text: String = written.bytes().map(char::from).collect();
         properties::parse(&text).ok()?.pop().map(|pair| pair.value)
+    }
+}
+
+/// Reads a script, or a file of options. See [`text::decode`].
+pub(crate) fn read_lines(path: &Path) -> Result<String, ConfigError> {
+    let text = text::decode(&read_bytes(path)?);
+    refuse_zeros(path, &text).map(|()| text)
+}
+
+/// In UTF-16 without a byte-order mark, no line would be recognized, and so none would be checked.
+fn refuse_zeros(path: &Path, text: &str) -> Result<(), ConfigError> {
+    let (path, source) = (path.to_owned(), std::io::Error::other(text::NotText));
+    match text.contains('\0') {
+        true => Err(ConfigError::Read { path, source }),
+        false => Ok(()),
     }
 }
 

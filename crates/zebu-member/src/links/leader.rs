@@ -10,8 +10,8 @@ use crate::rules::room::OwnRoom;
 /// What the leader supports, and the state of the link to it. A leader has this record for itself.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderLink {
-    /// Whether the leader, and the observer master if there is one, follow the current rules for sessions.
-    pub(crate) is_current: bool,
+    /// Whether the leader, and the observer master if there is one, run zebu.
+    pub(crate) is_zebu: bool,
     /// Java sends none.
     pub(crate) terms: Option<Terms>,
     /// Whether this server has ClickHouse Keeper's extensions, and the leader carries out their writes.

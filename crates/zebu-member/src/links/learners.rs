@@ -33,7 +33,7 @@ pub(crate) struct Learner {
     pub(crate) round_trip: Option<RoundTrip>,
     /// Whether the learner serves, and has offered to compare trees.
     pub(crate) compares_trees: bool,
-    // Each of these is `None` unless the learner has offered it. Earlier releases have only some.
+    // Each of these is `None` unless the learner has offered it. Java offers none.
     pub(crate) room: Option<LearnerRoom>,
     pub(crate) pause: Option<Pause>,
     pub(crate) drain: Option<FollowerDrain>,
@@ -57,13 +57,13 @@ impl Learner {
         }
     }
 
-    /// Returns whether the learner follows the current rules for sessions. Any other one is treated like a Java server.
-    pub(crate) fn is_current(&self) -> bool {
+    /// Returns whether the learner runs zebu, and so follows its rules for sessions.
+    pub(crate) fn is_zebu(&self) -> bool {
         self.info.has(Capability::FollowsCurrentRules)
     }
 
     /// Returns whether the learner may answer clients without a lease. A backup has no clients.
     pub(crate) fn lacks_leases(&self) -> bool {
-        !self.is_current() && !BACKUP_SIDS.contains(&self.info.sid.0)
+        !self.is_zebu() && !BACKUP_SIDS.contains(&self.info.sid.0)
     }
 }

@@ -137,9 +137,7 @@ impl<O: Outside> Member<O> {
                 let sent_at = self.peer.as_leader().and_then(Leader::history_sent_at);
                 Confirmation::OfLeader(held.map_or(Millis(0), |held| held.max(sent_at.unwrap_or(held))))
             }
-            MemberRole::Follower | MemberRole::Observer
-                if self.duty.has_current_leader() || self.duty.hears_beats() =>
-            {
+            MemberRole::Follower | MemberRole::Observer if self.duty.has_zebu_leader() => {
                 Confirmation::OfLearner(held.unwrap_or(Millis(0)))
             }
             MemberRole::Follower | MemberRole::Observer | MemberRole::Looking | MemberRole::ReadOnly => {
@@ -233,7 +231,7 @@ impl<O: Outside> Member<O> {
 
     fn objects_to_early_election(&self) -> bool {
         // An earlier leader does not say whether it has Java learners.
-        let may_lack_leases = !self.duty.has_current_leader();
+        let may_lack_leases = !self.duty.has_zebu_leader();
         // Either would make an election close connections that Java keeps.
         let cannot_hold = !self.duty.records_moves() && self.config.hold_clients_ms > 0;
         let winner_disconnects = !self.config.leader_serves && !self.has(Fault::FailsOverWithoutServing);
@@ -383,10 +381,6 @@ impl<O: Outside> Member<O> {
             return Ok(());
         }
         if self.duty.leader_mut().is_some_and(|leader| leader.pulse.beat(beat)) {
-            if !self.duty.has_current_leader() {
-                // An earlier zebu leader can be replaced before `syncLimit`, so its learners need leases too.
-                self.begin_leases(out, self.role);
-            }
             self.greet_leader(out);
         }
         let now = out.host().mono();
@@ -443,8 +437,7 @@ impl<O: Outside> Member<O> {
 
     /// An observer master can confirm nothing under a Java leader.
     fn gets_beats(&self, id: LearnerId) -> bool {
-        (self.duty.has_current_leader() || self.duty.hears_beats())
-            && self.duty.learner(id).is_some_and(Learner::is_current)
+        self.duty.has_zebu_leader() && self.duty.learner(id).is_some_and(Learner::is_zebu)
     }
 
     /// Returns the heartbeat that only announces the limit, if the learner gets heartbeats.

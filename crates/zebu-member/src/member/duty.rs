@@ -48,8 +48,8 @@ impl<O: Outside> Duty<O> {
         self.links_mut().map(|links| &mut links.leader)
     }
 
-    pub(super) fn has_current_leader(&self) -> bool {
-        self.leader().is_some_and(|leader| leader.is_current)
+    pub(super) fn has_zebu_leader(&self) -> bool {
+        self.leader().is_some_and(|leader| leader.is_zebu)
     }
 
     pub(super) fn has_keeper_writes(&self) -> bool {
@@ -61,10 +61,9 @@ impl<O: Outside> Duty<O> {
         self.leader().is_some_and(|leader| leader.pulse.has_beats())
     }
 
-    /// Returns the leader's terms as far as they can be trusted. Earlier builds could lose the record of a move.
+    /// Returns the leader's terms. Java promises nothing.
     pub(super) fn promise(&self) -> Terms {
-        let trusted = self.leader().filter(|leader| leader.is_current);
-        trusted
+        self.leader()
             .and_then(|leader| leader.terms)
             .unwrap_or(Terms { moves_since: None })
     }

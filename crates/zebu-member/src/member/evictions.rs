@@ -21,7 +21,7 @@ impl<O: Outside> Member<O> {
             _ if self.node.local_sessions().handle(session).is_some() => self.node.end_session(out.host(), session),
             NodeRole::ReadOnly | NodeRole::Alone => return EndAnswer::NoLeader,
             _ if found == EndAnswer::Unknown => {}
-            _ if !self.duty.has_current_leader() => return EndAnswer::LeaderNotCurrent,
+            _ if !self.duty.has_zebu_leader() => return EndAnswer::JavaLeader,
             _ if !self.request_eviction(out, session) => return EndAnswer::OutOfReach,
             _ => {}
         }
@@ -55,7 +55,7 @@ impl<O: Outside> Member<O> {
     fn evict(&mut self, out: &mut O, session: SessionId, inherited_until: Millis) {
         self.node.stop_serving(out.host(), session);
         self.evictions.begin(session, inherited_until);
-        self.send_to_current_learners(out, &to_learner(session, EvictionStep::Order));
+        self.send_to_zebu_learners(out, &to_learner(session, EvictionStep::Order));
     }
 
     /// Ends the evicted sessions that nobody serves any longer, or reports them to the leader.
@@ -76,7 +76,7 @@ impl<O: Outside> Member<O> {
             EvictionStep::Order => self.evict(out, session, Millis(0)),
             EvictionStep::Refused => {
                 self.evictions.refused(session, out.host().mono());
-                self.send_to_current_learners(out, &to_learner(session, step));
+                self.send_to_zebu_learners(out, &to_learner(session, step));
             }
             EvictionStep::Request | EvictionStep::Done | EvictionStep::OutOfReach(_) => {}
         }
@@ -104,7 +104,7 @@ impl<O: Outside> Member<O> {
     /// Notes the sessions for which a learner's message can get that learner a lease.
     pub(super) fn note_holders(&mut self, out: &mut O, id: LearnerId, message: &LearnerMessage<Bytes>, now: Millis) {
         let mut note = |member: &mut Self, session, timeout_ms| {
-            let holder = match member.duty.learner(id).is_some_and(Learner::is_current) {
+            let holder = match member.duty.learner(id).is_some_and(Learner::is_zebu) {
                 true => Holder::Link(id),
                 false => Holder::OutOfReach,
             };
@@ -142,7 +142,7 @@ impl<O: Outside> Member<O> {
 
     /// Does nothing unless this server learns from a leader that would understand.
     fn tell_leader(&self, out: &mut O, session: SessionId, step: EvictionStep) {
-        if self.node.role() == NodeRole::Learning && self.duty.has_current_leader() {
+        if self.node.role() == NodeRole::Learning && self.duty.has_zebu_leader() {
             out.send_to_leader(&LearnerMessage::Eviction(Eviction { session, step }));
         }
     }

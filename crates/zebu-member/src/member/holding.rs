@@ -144,7 +144,7 @@ impl<O: Outside> Member<O> {
         let is_same_leader = self.moves.served() == Some(epoch);
         let has_all_moves = self.moves.serve(epoch, self.duty.promise()) || self.has(Fault::TrustsAnyLeader);
         let has_master = self.peer.is_observer() && self.config.observer_master_port.is_some();
-        if !has_all_moves && !self.duty.has_current_leader()
+        if !has_all_moves && !self.duty.has_zebu_leader()
             || is_same_leader && (self.holding.owned_by_link || has_master)
         {
             self.end_hold(out, self.obstacle_to_hold().unwrap_or(Loss::Moved));
@@ -170,10 +170,10 @@ impl<O: Outside> Member<O> {
     /// Returns why no connection can be held from or for the present leader, if none can.
     pub(super) fn obstacle_to_hold(&self) -> Option<Loss> {
         let is_trusted = self.duty.records_moves() || self.has(Fault::TrustsAnyLeader);
-        let why = if self.duty.has_current_leader() {
+        let why = if self.duty.has_zebu_leader() {
             Loss::NotHeld
         } else {
-            Loss::LeaderNotCurrent
+            Loss::JavaLeader
         };
         (self.config.hold_clients_ms == 0 || !is_trusted).then_some(why)
     }

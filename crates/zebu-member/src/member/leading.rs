@@ -184,11 +184,11 @@ impl<O: Outside> Member<O> {
             return false;
         };
         match signal {
-            Signal::Beat(beat) if learner.is_current() => {
+            Signal::Beat(beat) if learner.is_zebu() => {
                 self.take_learners_beat(id, beat, now);
                 beat.time.is_none()
             }
-            Signal::PartialReport if learner.is_current() => {
+            Signal::PartialReport if learner.is_zebu() => {
                 learner.is_report_partial = true;
                 true
             }

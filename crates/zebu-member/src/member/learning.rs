@@ -165,7 +165,7 @@ impl<O: Outside> Member<O> {
             LeaderMessage::NewLeader { epoch, .. } => self.moves.join(epoch, self.duty.promise()),
             LeaderMessage::Ending { session } => {
                 self.node.session_is_ending(session);
-                self.send_to_current_learners(out, &message);
+                self.send_to_zebu_learners(out, &message);
                 return Ok(());
             }
             LeaderMessage::Eviction(eviction) => {
@@ -412,7 +412,7 @@ impl<O: Outside> Member<O> {
         };
         match signal {
             Signal::Beat(beat) => return self.take_leaders_beat(out, beat).map(|()| beat.time.is_none()),
-            Signal::CurrentRules => leader.is_current = true,
+            Signal::CurrentRules => leader.is_zebu = true,
             Signal::Terms(terms) => self.take_terms(out, terms),
             Signal::KeeperWrites => leader.has_keeper_writes = true,
             Signal::Room(report) => self.take_announcement(out, report.shortage),

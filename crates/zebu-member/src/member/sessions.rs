@@ -31,11 +31,11 @@ impl<O: Outside> Member<O> {
         if let Duty::Learning(learning) = &mut self.duty {
             sessions.extend(core::mem::take(&mut learning.active_on_observers).into_values());
         }
-        let contact = self.contact.as_ref().filter(|_| self.duty.has_current_leader());
+        let contact = self.contact.as_ref().filter(|_| self.duty.has_zebu_leader());
         if contact.is_some_and(|contact| self.grace.misses_clients(contact.times, now)) {
             out.send_to_leader(&Signal::PartialReport.into());
         }
-        let states_remainder = self.duty.has_current_leader() && !self.has(Fault::ReportsWholeTimeouts);
+        let states_remainder = self.duty.has_zebu_leader() && !self.has(Fault::ReportsWholeTimeouts);
         let touch = |ActiveSession {
                          session,
                          timeout_ms,
@@ -63,7 +63,7 @@ impl<O: Outside> Member<O> {
             let is_in_time = self
                 .node
                 .active_on_learner(key, session, u64::try_from(timeout_ms).unwrap_or(0), now);
-            if !is_in_time && learner.is_current() && !self.has(Fault::ConfirmsLateReports) {
+            if !is_in_time && learner.is_zebu() && !self.has(Fault::ConfirmsLateReports) {
                 out.send_to_learner(id, &LeaderMessage::Ending { session });
                 if self.node.sessions().is_evicted(session) {
                     // The learner, or its observer, may have had no link when the order was sent.
@@ -183,12 +183,12 @@ impl<O: Outside> Member<O> {
         if self.config.hold_clients_ms == 0 {
             self.moves.join(epoch, Terms { moves_since: None });
         }
-        (links.leader.is_current, links.leader.terms) = (true, Some(self.moves.terms()));
+        (links.leader.is_zebu, links.leader.terms) = (true, Some(self.moves.terms()));
     }
 
     /// Suspends this leader's terms while it has no room for the records of moves. Call this before its next pings.
     pub(super) fn watch_terms(&mut self, out: &mut O) -> Result<(), Stopped> {
-        if self.role != MemberRole::Leader || !self.duty.has_current_leader() {
+        if self.role != MemberRole::Leader || !self.duty.has_zebu_leader() {
             return Ok(());
         }
         let is_recorded =
@@ -213,18 +213,16 @@ impl<O: Outside> Member<O> {
         if let Some(epoch) = self.peer.established() {
             self.moves.serve(epoch, self.duty.promise());
         }
-        self.send_to_current_learners(out, &Signal::Terms(terms).into());
+        self.send_to_zebu_learners(out, &Signal::Terms(terms).into());
     }
 
     /// Sends a learner what the leader supports. This precedes `NEWLEADER`.
     pub(super) fn send_terms(&mut self, out: &mut O, id: LearnerId) {
         if let Some(Links { leader, learners }) = self.duty.links_mut()
             && let Some(terms) = leader.terms
-            && let Some(learner) = learners.get_mut(&id).filter(|learner| learner.is_current())
+            && let Some(learner) = learners.get_mut(&id).filter(|learner| learner.is_zebu())
         {
-            if leader.is_current {
-                out.send_to_learner(id, &Signal::CurrentRules.into());
-            }
+            out.send_to_learner(id, &Signal::CurrentRules.into());
             out.send_to_learner(id, &Signal::Terms(terms).into());
             learner.has_terms = true;
         }
@@ -233,7 +231,7 @@ impl<O: Outside> Member<O> {
         }
     }
 
-    pub(super) fn send_to_current_learners(&self, out: &mut O, message: &LeaderMessage<Bytes>) {
+    pub(super) fn send_to_zebu_learners(&self, out: &mut O, message: &LeaderMessage<Bytes>) {
         for (id, _) in self.duty.learners().filter(|(_, learner)| learner.has_terms) {
             out.send_to_learner(*id, message);
         }

@@ -26,8 +26,7 @@ pub enum DrainAnswer {
     Granted,
     /// The other voters that follow and are not draining are no quorum.
     Refused,
-    /// Nobody knows. The leader runs Java ZooKeeper or an earlier release, or the quorum needs a follower of an earlier
-    /// release, which may be draining.
+    /// Nobody knows, because the leader runs Java ZooKeeper.
     Unchecked,
 }
 

@@ -18,9 +18,9 @@ const REFUSAL_MS: u64 = 2000;
 /// Who may have the client of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Holder {
-    /// A Java server or an earlier zebu, which takes no orders.
+    /// A Java server, which takes no orders.
     OutOfReach,
-    /// A current learner, or one of its observers.
+    /// A zebu learner, or one of its observers.
     Link(LearnerId),
 }
 

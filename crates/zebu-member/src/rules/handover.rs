@@ -53,7 +53,7 @@ impl fmt::Display for MoveRefusal {
             Self::LacksRoom(sid) => write!(f, "the disk of server {sid} is nearly full"),
             Self::CannotBeNamed(sid) => write!(
                 f,
-                "server {sid} cannot be chosen, because it or too many voters run Java ZooKeeper or an earlier zebu; name no server"
+                "server {sid} cannot be chosen, because it or too many voters run Java ZooKeeper; name no server"
             ),
         }
     }

@@ -41,16 +41,7 @@ impl Handshakes {
         let (reply, due) = match reply {
             Revalidation::Resumed(_) if faults.has(Fault::RevalidatesEarly) => (Revalidation::Valid, Zxid::ZERO),
             Revalidation::Resumed(resumption) if !learner.has(Capability::TakesTerms) => {
-                // The first builds that held connections rely on the record of the move being committed.
-                let needs_record = learner.has(Capability::ExchangesBeats) && resumption.is_recorded;
-                (
-                    Revalidation::Valid,
-                    if needs_record {
-                        resumption.since
-                    } else {
-                        resumption.last_write
-                    },
-                )
+                (Revalidation::Valid, resumption.last_write)
             }
             reply => (reply, Zxid::ZERO),
         };
@@ -80,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_answer_waits_for_a_quorum_and_only_other_programs_wait_for_commits() {
+    fn every_answer_waits_for_a_quorum_and_only_java_servers_wait_for_commits() {
         let resumed = Revalidation::Resumed(Resumption {
             since: Zxid(9),
             last_write: Zxid(7),
@@ -88,7 +79,6 @@ mod tests {
         });
         for (offer, due, reply) in [
             (Some(Capability::TakesTerms), 0, resumed),
-            (Some(Capability::ExchangesBeats), 9, Revalidation::Valid),
             (None, 7, Revalidation::Valid),
         ] {
             let (mut handshakes, mut info) = (Handshakes::default(), LearnerInfo::new(Sid(2), ConfigVersion(0)));

@@ -6,7 +6,7 @@
 //!
 //! A voter normally loses no record. The exceptions are a voter that has restarted, has truncated or replaced its log,
 //! or has been an observer without a log. Such a voter counts as *incomplete* until it has served again under a leader
-//! that records moves. A legacy server always counts as incomplete, because it does not report whether it may have lost
+//! that records moves. A Java server always counts as incomplete, because it does not report whether it may have lost
 //! a record. The new leader is sure to have all records in either of two cases:
 //!
 //! - The voters that have accepted the new leader's epoch form a quorum even without the incomplete ones. That quorum

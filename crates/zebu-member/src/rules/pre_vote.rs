@@ -21,7 +21,7 @@ impl PreVote {
     pub(crate) fn note(&mut self, from: Sid, notification: &Notification, leader: Sid, epoch: Epoch) -> bool {
         let Notification { state, vote, .. } = *notification;
         let is_against = match Doubt::decode(notification) {
-            Some(doubt) => doubt.is_about(leader, epoch) && doubt.would_leave,
+            Some(doubt) => doubt.is_about(leader, epoch),
             None => state == PeerState::Looking || vote.leader != leader || vote.peer_epoch > epoch.0.into(),
         };
         is_against && self.against.insert(from)

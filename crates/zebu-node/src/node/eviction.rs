@@ -19,8 +19,8 @@ pub enum EndAnswer {
     },
     /// No leader takes requests now.
     NoLeader,
-    /// The leader, or the follower from which this observer learns, is a Java server or an earlier zebu.
-    LeaderNotCurrent,
+    /// The leader, or the follower from which this observer learns, is a Java server.
+    JavaLeader,
     /// Such a server may have the client.
     OutOfReach,
 }

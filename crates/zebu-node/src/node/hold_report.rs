@@ -8,8 +8,8 @@ use core::fmt;
 pub enum Loss {
     /// The server holds no clients, or its last or next leader records no moves.
     NotHeld,
-    /// The last or the next leader runs Java or an earlier zebu.
-    LeaderNotCurrent,
+    /// The last or the next leader runs Java.
+    JavaLeader,
     /// The server stops.
     Stopping,
     /// The next role serves no clients, or only read-only ones.
@@ -44,7 +44,7 @@ impl Loss {
     pub const fn is_harmful(self) -> bool {
         !matches!(
             self,
-            Self::LeaderNotCurrent | Self::Handshake | Self::Ended | Self::KeeperWrites
+            Self::JavaLeader | Self::Handshake | Self::Ended | Self::KeeperWrites
         )
     }
 }
@@ -53,7 +53,7 @@ impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::NotHeld => "holdClientsMs is 0 here or on a leader, or a leader's disk is full",
-            Self::LeaderNotCurrent => "the last or the next leader runs Java or an earlier zebu",
+            Self::JavaLeader => "the last or the next leader runs Java",
             Self::Stopping => "this server stops",
             Self::NotServing => "this server serves no such clients in its new role",
             Self::TimeOver => "no leader in time (holdClientsMs)",

@@ -1,7 +1,7 @@
 //! Keeps a leader from making transactions that its voters cannot store.
 //!
 //! A follower that refuses a proposal leaves, and cannot come back until its `jute.maxbuffer` is raised. So a follower
-//! states its limit in its protocol version, and the leader refuses longer writes. Java servers and earlier releases
+//! states its limit in its protocol version, and the leader refuses longer writes. Java servers
 //! state nothing, and are assumed to have the leader's setting.
 
 use alloc::collections::BTreeMap;
@@ -82,7 +82,7 @@ mod tests {
             leader.note(&follower(3, Some(1000)));
             assert_eq!(leader.txn_bytes_max(), setting.min(32 << 20));
             leader.note(&follower(3, None));
-            assert_eq!(leader.txn_bytes_max(), setting, "an earlier release states nothing");
+            assert_eq!(leader.txn_bytes_max(), setting, "Java states nothing");
         }
     }
 }

@@ -5,7 +5,7 @@
 //! on that node, because a number never falls again. Before any other operation, the check has no effect.
 //!
 //! Nothing has to be agreed between servers. The multi is well-formed, so every learner forwards it. The path is
-//! invalid, so a Java leader or an earlier zebu leader refuses the whole multi with `BadArguments`. The transaction has
+//! invalid, so a Java leader refuses the whole multi with `BadArguments`. The transaction has
 //! one ordinary element for each operation, and such elements state the resulting numbers anyway.
 
 use super::MultiOp;

@@ -22,15 +22,14 @@ use crate::{Epoch, Millis, SessionId, Sid, Zxid};
 pub const BACKUP_SIDS: Range<i64> = 1 << 62..(1 << 62) + (1 << 48);
 
 /// A bit in a learner's protocol version. Leaders that do not know a bit ignore it: Java only checks that the version is
-/// at least 0x10000 (`LearnerHandler.run`).
+/// at least 0x10000 (`LearnerHandler.run`). Never reuse 0x0400, which unreleased builds have used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Capability {
-    /// The learner holds clients, which a new tree would cost their connections. Earlier builds say so with 0x0400, and
-    /// as leaders answer that bit with a log of any length.
+    /// The learner holds clients, which a new tree would cost their connections.
     HoldsClients = 0x0010,
     /// The learner's log has every record of a move that the learner has ever received.
     HasAllMoves = 0x0020,
-    /// The learner follows the current rules for sessions: [`Signal::CurrentRules`], [`Eviction`].
+    /// The learner follows zebu's rules for sessions: [`Signal::CurrentRules`], [`Eviction`].
     FollowsCurrentRules = 0x0040,
     /// The learner offers to ask before it is drained: [`Signal::Drain`].
     AsksToDrain = 0x0080,
@@ -58,7 +57,7 @@ const PATIENCE_SHIFT: u32 = 17;
 const PATIENCE_STEP_MS: u64 = 100;
 
 impl LearnerInfo {
-    /// Returns whether the learner shows that it is a zebu server. Java offers nothing, and neither do the earliest builds.
+    /// Returns whether the learner shows that it is a zebu server. Java offers nothing.
     pub fn is_from_zebu(&self) -> bool {
         self.has(Capability::ReportsRoom)
     }
@@ -72,7 +71,7 @@ impl LearnerInfo {
     }
 
     /// Returns for how long a Java server would still wait for the leader that this learner has left early, or `None` if it
-    /// has not. Earlier builds state no time, which gives `u64::MAX`.
+    /// has not. A time that was too long to be stated gives `u64::MAX`.
     pub fn patience_ms(&self) -> Option<u64> {
         let steps = (self.protocol_version & PATIENCE_BITS).cast_unsigned() >> PATIENCE_SHIFT;
         self.has(Capability::LeftEarly).then_some(match steps {
@@ -107,8 +106,7 @@ pub enum Signal {
     Terms(Terms),
     /// From a leader, before NEWLEADER: it carries out ClickHouse Keeper's writes.
     KeeperWrites,
-    /// From a leader, before its terms: it follows the current rules for sessions. Without this signal, terms only show
-    /// that the leader is a zebu server.
+    /// From a leader, before its terms: it follows zebu's rules for sessions.
     CurrentRules,
     /// From an observer master: its next report of active sessions lacks those of an observer that it does not hear.
     PartialReport,
@@ -130,7 +128,7 @@ const PARTIAL_REPORT: Range<i64> = zxids(1 << 54, 1);
 const KEEPER_WRITES: Range<i64> = zxids(1 << 55, 1);
 const TREE: Range<i64> = zxids(1 << 57, 4);
 const TERMS: Range<i64> = zxids(1 << 58, 1 << 32);
-// Earlier builds use the zxids from 1 << 59 among themselves.
+// Never reuse the zxids from 1 << 59, which unreleased builds have used.
 const PAUSE: Range<i64> = zxids(1 << 60, 1);
 const DRAIN: Range<i64> = zxids((1 << 60) + (0x80 << 32), 7);
 const SUCCESSOR: Range<i64> = zxids(1 << 61, 1 << 61);
@@ -298,7 +296,7 @@ impl TreeReport {
     }
 }
 
-/// A message about ending a session for an operator. Both servers must follow the current rules for sessions.
+/// A message about ending a session for an operator. Both servers must follow zebu's rules for sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Eviction {
     /// The session.
@@ -454,9 +452,8 @@ impl CloseUnlessMoved {
 /// an exception.
 pub const ASKING_ROUND: i64 = -1;
 
-/// The rounds of doubts.
-const DOUBTING_ROUND: i64 = -2;
-const LEAVING_ROUND: i64 = -3;
+/// The round of doubts. Never reuse round -2, which unreleased builds have used.
+const DOUBTING_ROUND: i64 = -3;
 /// The bits of a doubt's zxid that neither the time nor the sign takes hold the end of the epoch.
 const EPOCH_MASK: u32 = (1 << (63 - TIME_BITS)) - 1;
 
@@ -468,8 +465,6 @@ const EPOCH_MASK: u32 = (1 << (63 - TIME_BITS)) - 1;
 pub struct Doubt {
     leader: Sid,
     epoch_bits: u32,
-    /// Whether the sender would elect another leader. Only earlier builds send doubts before that.
-    pub would_leave: bool,
 }
 
 impl Doubt {
@@ -478,7 +473,6 @@ impl Doubt {
         Self {
             leader,
             epoch_bits: epoch.0 & EPOCH_MASK,
-            would_leave: true,
         }
     }
 
@@ -497,11 +491,7 @@ impl Doubt {
                 zxid: Zxid(bits.cast_signed()),
                 peer_epoch: -1,
             },
-            round: if self.would_leave {
-                LEAVING_ROUND
-            } else {
-                DOUBTING_ROUND
-            },
+            round: DOUBTING_ROUND,
             version: Notification::VERSION,
         }
     }
@@ -509,14 +499,13 @@ impl Doubt {
     /// Returns the doubt in a notification, or `None` for a real vote.
     pub fn decode(notification: &Notification) -> Option<Self> {
         let Notification { state, vote, round, .. } = *notification;
-        if state != PeerState::Looking || ![DOUBTING_ROUND, LEAVING_ROUND].contains(&round) {
+        if state != PeerState::Looking || round != DOUBTING_ROUND {
             return None;
         }
         let bits = u64::try_from(vote.zxid.0).ok()?;
         Some(Self {
             leader: vote.leader,
             epoch_bits: u32::try_from(bits >> TIME_BITS).ok()?,
-            would_leave: round == LEAVING_ROUND,
         })
     }
 }
@@ -609,7 +598,7 @@ pub struct Inventory {
     pub has_commit: bool,
     /// Whether a standalone server has written the end of its history, and it has not served as a member since its start.
     pub has_run_standalone: bool,
-    /// Whether its history has transactions, and leaves a tree like a fresh one. Earlier releases tell neither this nor the rest.
+    /// Whether its history has transactions, and leaves a tree like a fresh one.
     pub is_blank: bool,
     /// Whether it has refused a leader or the winner of an election since it last served.
     pub has_refused: bool,

@@ -108,7 +108,7 @@ pub enum LeaderMessage<B> {
         resumption: Resumption,
     },
     /// REVALIDATE without a question: the learner has reported a session that the leader is already ending, so the report
-    /// has not renewed the session. It goes only to learners that follow the current rules for sessions.
+    /// has not renewed the session. It goes only to learners that follow zebu's rules for sessions.
     Ending {
         /// The session.
         session: SessionId,

@@ -85,6 +85,8 @@ impl fmt::Display for Line {
 enum Problem {
     #[error("{0}")]
     Unreadable(std::io::Error),
+    #[error(transparent)]
+    NotText(#[from] text::NotText),
     #[error("the file is too long for a JAAS file")]
     TooLong,
     #[error("a semicolon is missing after {0}")]
@@ -159,6 +161,9 @@ impl JaasFile {
             problem,
         };
         let text = text::decode(bytes);
+        if text.contains('\0') {
+            return Err(error(None, text::NotText.into()));
+        }
         let mut tokens = Tokens::new(&text);
         let sections =
             sections(path, &mut tokens, properties).map_err(|(line, problem)| match tokens.open_quote() {
@@ -313,6 +318,9 @@ fn entry(path: &Path, tokens: &mut Tokens<'_>, properties: Properties<'_>) -> Fo
         tokens.punctuation('=', "`=` after the name of an option")?;
         let value = tokens.value()?;
         let value = expand(&name, &value, properties).map_err(|problem| (tokens.line(), problem))?;
+        text::check(&name)
+            .and(text::check(&value))
+            .map_err(|error| (tokens.line(), error.into()))?;
         // If an option is repeated, the last value wins.
         options.retain(|(other, _)| *other != name);
         options.push((name, value.into()));

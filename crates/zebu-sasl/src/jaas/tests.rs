@@ -54,12 +54,14 @@ fn files_are_read_as_editors_save_them() {
         [b"\xef\xbb\xbf", text.as_bytes()].concat(),
         [b"\xff\xfe", &*little].concat(),
         [b"\xfe\xff", &*big].concat(),
-        little,
-        big,
     ] {
         assert_eq!(option(&bytes, "user_bob"), "grün€");
     }
-    assert_eq!(option(b"// Latin-1\rServer { a.B required x=\"\xfc\"; };", "x"), "ü");
+    assert_eq!(option(b"// gr\xfcn\rServer { a.B required x=y; };", "x"), "y");
+    for bytes in [&b"Server { a.B required x=\"\xfc\"; };"[..], &little, &big] {
+        let error = parse(bytes).unwrap_err();
+        assert!(error.contains("not UTF-8"), "{error}");
+    }
 }
 
 #[test]

@@ -202,7 +202,8 @@ impl Krb5Conf {
         };
         let mut position = Position::default();
         for (number, line) in text.lines().enumerate() {
-            let line = without_comment(line).trim();
+            let line =
+                text::check(without_comment(line).trim()).map_err(|error| invalid(number, &error.to_string()))?;
             match line.split_once(char::is_whitespace) {
                 Some(("include" | "includedir", _)) if depth >= MAX_DEPTH => {
                     return Err(invalid(number, "too many files that include each other"));
@@ -430,7 +431,10 @@ mod tests {
             assert!(TEXT.contains(usual));
             assert_eq!(load(TEXT.replace(usual, other).as_bytes()), expected, "{other:?}");
         }
-        let utf16: Vec<u8> = TEXT.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let utf16: Vec<u8> = format!("\u{feff}{TEXT}")
+            .encode_utf16()
+            .flat_map(u16::to_le_bytes)
+            .collect();
         assert_eq!(load(&utf16), expected);
     }
 

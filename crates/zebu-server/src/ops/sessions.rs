@@ -79,12 +79,12 @@ pub(super) async fn end(shared: &Arc<Shared>, ids: Vec<Id>, session: SessionId) 
             return Ok(SessionEnd { timeout_ms });
         }
         EndAnswer::NoLeader => return Err((StatusCode::CONFLICT, NO_LEADER.to_owned())),
-        EndAnswer::LeaderNotCurrent => "the leader, or the follower from which this server learns,",
+        EndAnswer::JavaLeader => "the leader, or the follower from which this server learns,",
         EndAnswer::OutOfReach => "a member that has lately reported the session as active",
     };
     shared.audit_command(&ids, operation, CommandStage::Failed);
     let text = format!(
-        "{why} runs Java ZooKeeper or an earlier zebu, so the client could still be told that it has its locks; stop the client, or upgrade that member"
+        "{why} runs Java ZooKeeper, so the client could still be told that it has its locks; stop the client, or migrate that member"
     );
     Err((StatusCode::PRECONDITION_FAILED, text))
 }

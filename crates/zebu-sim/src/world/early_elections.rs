@@ -60,7 +60,7 @@ impl World {
         };
         let mut impatient = self.early.impatient.iter();
         let is_early =
-            self.servers[leader].is_current() && impatient.any(|(index, left)| *left == before && has_elected(*index));
+            self.servers[leader].is_zebu() && impatient.any(|(index, left)| *left == before && has_elected(*index));
         let was_early = std::mem::replace(&mut self.early.epoch, is_early.then_some(epoch)) == Some(before);
         let dead = sessions.iter().find(|(session, open)| {
             let last_packet = self.lifetimes.last_packet(**session);
@@ -82,7 +82,7 @@ impl World {
         };
         let lives_until = self.reigns[replaced].kept_by_java_until + timeout_ms;
         let is_promised = *replaced < epoch
-            && self.has_current_leader(Some(epoch))
+            && self.has_zebu_leader(Some(epoch))
             && !self.evictions.is_wanted(session)
             && !self.may_have_jumped_over(epoch, session, self.now);
         match is_promised && self.now < lives_until {

@@ -68,14 +68,14 @@ impl World {
                 }),
             ),
             EndAnswer::NoLeader => self.at(REPEAT_MS, Event::EndSession(request)),
-            EndAnswer::LeaderNotCurrent | EndAnswer::OutOfReach => {}
+            EndAnswer::JavaLeader | EndAnswer::OutOfReach => {}
         }
         Ok(())
     }
 
     pub(super) fn end_session(&mut self, side: Side, session: SessionId) -> Outcome<EndAnswer> {
-        if !self.servers[side.server].is_current() {
-            return Ok(EndAnswer::LeaderNotCurrent);
+        if !self.servers[side.server].is_zebu() {
+            return Ok(EndAnswer::JavaLeader);
         }
         self.evictions.0.insert(session);
         let mut answer = EndAnswer::NoLeader;

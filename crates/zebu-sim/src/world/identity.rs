@@ -14,11 +14,11 @@ use crate::server::copy_of;
 const SAVE_DELAY_MS: u64 = 40;
 
 impl World {
-    /// Returns an id for a process that starts now, or `None` if its release has no identities.
+    /// Returns an id for a process that starts now, or `None` for Java, which has no identities.
     pub(super) fn fresh_id(&self, index: usize) -> Option<EnsembleId> {
-        let server = &self.servers[index];
-        let has_identity = !server.private.is_java && !server.is_earlier_release;
-        has_identity.then(|| EnsembleId(self.random.clone().next()))
+        self.servers[index]
+            .is_zebu()
+            .then(|| EnsembleId(self.random.clone().next()))
     }
 
     pub(super) fn save_identity_later(&mut self, side: Side, ms: u64) {
@@ -61,7 +61,7 @@ impl Ensemble {
         server.private.has_other_history = true;
     }
 
-    /// Deletes the identity of a stopped server, as if only Java or an earlier release had ever run there.
+    /// Deletes the identity of a stopped server, as if only Java had ever run there.
     pub fn delete_identity(&mut self, index: usize) {
         let file = Path::new(java::DIR).join("zebu.ensemble");
         self.world.servers[index].disk.damage(&file, Vec::clear);

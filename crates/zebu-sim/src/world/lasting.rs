@@ -150,7 +150,10 @@ impl World {
         let faults = self.choose_faults(&minority);
         let limit_ms = match faults[..] {
             [(index, _)] if self.random.once_in(4) => {
-                self.run_earlier_release(index);
+                self.down(index, false);
+                self.servers[index].private.must_be_java = true;
+                self.start(index)?;
+                self.run_until(RECOVERY_MS_MAX, Self::all_serve)?;
                 OUTAGE_MS_MAX
             }
             [(_, impairment)] => impairment.outage_ms_max(),

@@ -32,7 +32,7 @@ impl World {
             session_ms_min.into(),
             self.plan.silence_ms,
         );
-        self.servers[index].is_current().then_some(times)
+        self.servers[index].is_zebu().then_some(times)
     }
 
     /// Starts a server, as Java if the swarm has drawn that.
@@ -122,7 +122,7 @@ impl World {
         let found = self.choose_implementation(index);
         let kept = self.servers[index].kept.clone();
         let fresh_id = self.fresh_id(index);
-        // A zebu server without the setting behaves like an earlier release.
+        // Some zebu servers lack the setting.
         let has_keeper = self.plan.has_keeper && !self.random.once_in(5);
         let private = &mut self.servers[index].private;
         let hold_clients_ms = if private.is_java { 0 } else { member.hold_clients_ms };
@@ -214,7 +214,7 @@ impl World {
             commits_early: self.commits_early,
             truncates_anywhere: truncates || self.cuts_at_epoch_starts,
             forgets_changes: self.has(Bug::LoggedListDropped),
-            without: match self.servers[index].is_earlier_release {
+            without: match self.servers[index].private.is_java {
                 true => &Remedy::ALL,
                 false => plan.bug.map_or(&[], Bug::switches_off),
             },
@@ -227,12 +227,6 @@ impl World {
         if let Some(process) = &mut self.servers[index].process {
             process.driver.member_mut().peer_mut().put_in(faults);
         }
-    }
-
-    pub(super) fn run_earlier_release(&mut self, index: usize) {
-        self.trace(index, || "acts as an earlier release".to_owned());
-        self.servers[index].is_earlier_release = true;
-        self.renew_faults(index);
     }
 
     /// Stops a process after a disk error, and schedules its restart. Does nothing if the process has already stopped.

@@ -30,7 +30,7 @@ struct LastPacket {
     arrived_at: u64,
     timeout_ms: u64,
     /// Whether the server and its observer master are current.
-    is_current: bool,
+    is_zebu: bool,
 }
 
 /// A `closeSession` that a server has received.
@@ -95,7 +95,7 @@ impl World {
             at: self.now + ms,
             arrived_at: line.last_arrival(),
             timeout_ms: line.timeout_ms,
-            is_current: server.is_current() && (server.source.hops < 2 || server.source.is_current),
+            is_zebu: server.is_zebu() && (server.source.hops < 2 || server.source.is_zebu),
         };
         let packets = self.lifetimes.packets.entry(line.session).or_default();
         packets.insert(conn, packet);
@@ -119,7 +119,7 @@ impl World {
 
     /// Records that a server has received a `closeSession`.
     pub(super) fn note_close(&mut self, conn: ConnId) {
-        if let Some(line) = self.lines.get(&conn).filter(|line| line.source.is_current) {
+        if let Some(line) = self.lines.get(&conn).filter(|line| line.source.is_zebu) {
             self.lifetimes.closes.push(Close {
                 session: line.session,
                 conn,
@@ -135,7 +135,7 @@ impl World {
     /// current, or has not served since its start or since it cut its log back or read its files again.
     pub(super) fn note_election(&mut self) {
         let mut running = self.servers.iter().filter(|server| server.process.is_some());
-        if running.any(|server| !server.source.is_current || server.reloaded_at > server.source.since) {
+        if running.any(|server| !server.source.is_zebu || server.reloaded_at > server.source.since) {
             self.lifetimes.unvouched_at = self.now;
         }
     }
@@ -151,9 +151,14 @@ impl World {
         }
     }
 
-    /// Call this while a leader cannot commit. If the disk of a voter is full, the leader may have no quorum with free space,
-    /// and then records moves late too.
+    /// Call this while a leader cannot commit. If full disks leave it without a quorum that has free space, it records moves
+    /// late too.
     fn note_full_voters(&mut self) {
+        let has_room = |server: &Server| server.absent_at < self.now && server.exhausted_until <= self.now;
+        let is_usable = |sid| self.index_of(sid).is_some_and(|index| has_room(&self.servers[index]));
+        if self.config.contains_quorum_where(is_usable) {
+            return;
+        }
         let voters = (0..self.servers.len()).filter(|index| self.is_voter(*index));
         let full_until = voters.map(|index| self.servers[index].exhausted_until).max();
         if let Some(until) = full_until.filter(|until| *until > self.now) {
@@ -245,7 +250,7 @@ impl World {
                 self.servers[index].link_stalled_at = self.now;
             }
         }
-        if !leader.is_some_and(|leader| self.servers[leader].is_current() && self.can_commit(leader)) {
+        if !leader.is_some_and(|leader| self.servers[leader].is_zebu() && self.can_commit(leader)) {
             self.lifetimes.unled_at = self.now;
             if leader.is_some() {
                 self.note_full_voters();
@@ -283,7 +288,7 @@ impl World {
                 });
                 restarted_at + limit_after_fault_ms(open.timeout_ms) + stall_ms.min(self.sync_limit_ms())
             });
-            if is_over(end) && packets().all(|packet| packet.is_current) {
+            if is_over(end) && packets().all(|packet| packet.is_zebu) {
                 let last = packets().map(|packet| (packet.arrived_at, packet.timeout_ms)).max();
                 let (at, timeout_ms) = last.unwrap_or((open.written_at, open.timeout_ms));
                 return Err(format!(
@@ -345,7 +350,7 @@ impl World {
             .packets_of(close.session)
             .any(|(conn, packet)| *conn > close.conn || *conn < close.conn && packet.at >= close.opened_at);
         let could_be_held = self.plan.hold_clients_ms > 0
-            && server.source.is_current
+            && server.source.is_zebu
             && self
                 .lifetimes
                 .unvouched_at

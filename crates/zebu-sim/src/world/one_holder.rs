@@ -9,7 +9,7 @@ use super::*;
 #[derive(Clone, Copy)]
 pub(super) struct Reign {
     pub(super) server: usize,
-    pub(super) is_current: bool,
+    pub(super) is_zebu: bool,
     pub(super) since: u64,
     /// Java servers would not have replaced this leader before this time, because it was merely silent.
     pub(super) kept_by_java_until: u64,
@@ -21,7 +21,7 @@ pub(super) struct Source {
     /// `None` in read-only mode.
     pub(super) epoch: Option<Epoch>,
     /// Whether the server, its observer master and its leader are all current.
-    pub(super) is_current: bool,
+    pub(super) is_zebu: bool,
     /// The number of links between the server and its leader.
     pub(super) hops: u64,
     /// When the server began to serve from this source.
@@ -29,15 +29,15 @@ pub(super) struct Source {
 }
 
 impl World {
-    pub(super) fn has_current_leader(&self, epoch: Option<Epoch>) -> bool {
+    pub(super) fn has_zebu_leader(&self, epoch: Option<Epoch>) -> bool {
         let reign = epoch.and_then(|epoch| self.reigns.get(&epoch));
-        reign.is_some_and(|reign| reign.is_current)
+        reign.is_some_and(|reign| reign.is_zebu)
     }
 
     pub(super) fn note_reign(&mut self, index: usize, epoch: Epoch) {
         let reign = Reign {
             server: index,
-            is_current: self.servers[index].is_current(),
+            is_zebu: self.servers[index].is_zebu(),
             since: self.now,
             kept_by_java_until: 0,
         };
@@ -53,9 +53,7 @@ impl World {
         let master = link.map_or(leader, |link| link.leader.server);
         let source = Source {
             epoch: Some(epoch),
-            is_current: server.is_current()
-                && self.servers[master].is_current()
-                && self.has_current_leader(Some(epoch)),
+            is_zebu: server.is_zebu() && self.servers[master].is_zebu() && self.has_zebu_leader(Some(epoch)),
             hops: u64::from(index != master) + u64::from(master != leader),
             since: self.now,
         };
@@ -125,7 +123,7 @@ impl World {
             .map(|server| server.woke_at)
             .fold(expired_at, u64::max);
         let given_up_at = awake_at + (source.hops + 1) * (self.sync_limit_ms() + TICK_MS);
-        let how = match source.is_current && self.has_current_leader(Some(zxid.epoch())) {
+        let how = match source.is_zebu && self.has_zebu_leader(Some(zxid.epoch())) {
             true if is_replaced => "under a replaced leader",
             true => "under one leader",
             false if is_replaced && expired_at < kept_until => "where Java would have kept the silent leader",
@@ -154,8 +152,8 @@ impl World {
         // The commit of the expiry may have waited for `syncLimit`.
         let was_silent =
             client.silent_until > 0 && client.silent_until + timeout_ms + self.sync_limit_ms() + TICK_MS >= self.now;
-        let is_promised = line.source.is_current
-            && self.has_current_leader(Some(epoch))
+        let is_promised = line.source.is_zebu
+            && self.has_zebu_leader(Some(epoch))
             && !self.may_have_jumped_over(epoch, session, self.now);
         // A paused server cannot close anything.
         let is_paused = server.paused_until >= self.now;

@@ -169,8 +169,8 @@ impl Ensemble {
         self.world.start(index)
     }
 
-    /// Starts a server as a simulated Java ZooKeeper server. It runs zebu's protocol code, but handles its log and
-    /// snapshot files the way Java does.
+    /// Starts a server as a simulated Java ZooKeeper server. It runs zebu's protocol code without zebu's
+    /// remedies, and handles its log and snapshot files the way Java does.
     ///
     /// # Errors
     /// Returns a violation if the state that the server loads from its disk violates an invariant.
@@ -277,11 +277,6 @@ impl Ensemble {
     /// Impairs a server until [`Ensemble::recover`]. A hanging or nearly full disk recovers after `disk_ms`.
     pub fn impair(&mut self, index: usize, impairment: Impairment, disk_ms: u64) {
         self.world.impair(index, impairment, disk_ms);
-    }
-
-    /// Makes a server lack the rules against partial failures, as earlier releases do.
-    pub fn run_earlier_release(&mut self, index: usize) {
-        self.world.run_earlier_release(index);
     }
 
     /// Writes through each of `servers` for a while.

@@ -59,8 +59,6 @@ pub(super) struct Server {
     pub(super) was_trusted: bool,
     /// Whether the server was removed permanently.
     pub(super) is_gone: bool,
-    /// Whether the server lacks the rules against partial failures, as earlier releases do.
-    pub(super) is_earlier_release: bool,
     /// Whether the server has served clients since its disk was last wiped.
     pub(super) is_refilled: bool,
     /// The state that the server has acknowledged, and therefore must keep on its disk.
@@ -71,8 +69,8 @@ pub(super) struct Server {
 
 impl Server {
     /// Returns whether the server follows the rules of `docs/guarantees.md`.
-    pub(super) const fn is_current(&self) -> bool {
-        !self.private.is_java && !self.is_earlier_release
+    pub(super) const fn is_zebu(&self) -> bool {
+        !self.private.is_java
     }
 
     pub(super) fn new(sid: Sid, disk: SimDisk, kept: Kept) -> Self {
@@ -106,7 +104,6 @@ impl Server {
             wall_ahead: 0,
             was_trusted: false,
             is_gone: false,
-            is_earlier_release: false,
             is_refilled: true,
             durable: Durable::default(),
             private: Private::default(),

@@ -477,11 +477,7 @@ impl World {
 
     /// Lets a server write the snapshot that follows a start or an election, and checks that all of it is committed.
     fn take_fresh_snapshot(&mut self, side: Side) -> Outcome<()> {
-        let is_earlier_release = self.servers[side.server].is_earlier_release;
-        let Some(process) = self
-            .process_of(side)
-            .filter(|process| !process.machine.is_java && !is_earlier_release)
-        else {
+        let Some(process) = self.process_of(side).filter(|process| !process.machine.is_java) else {
             return Ok(());
         };
         let (role, may_snapshot) = (process.driver.node().role(), process.driver.may_snapshot());

@@ -21,13 +21,15 @@ fn followers(leader: usize) -> [usize; 2] {
 }
 
 #[test]
-fn an_unreachable_winner_is_not_chosen_again_even_beside_earlier_releases() {
-    for earlier in [&[][..], &[2], &[0], &[0, 1]] {
+fn an_unreachable_winner_is_not_chosen_again_even_beside_java() {
+    for java in [&[][..], &[2], &[0], &[0, 1]] {
         let scenario = |seed, plan| {
             let mut ensemble = stopped(seed, plan)?;
-            earlier.iter().for_each(|index| ensemble.run_earlier_release(*index));
             ensemble.impair(2, Impairment::Refusing, 0);
-            start_all(&mut ensemble)?;
+            (0..3).try_for_each(|index| match java.contains(&index) {
+                true => ensemble.start_java(index),
+                false => ensemble.start(index),
+            })?;
             ensemble.check_service(&[0, 1], 2000)?;
             ensemble.recover().map(drop)
         };

@@ -38,7 +38,7 @@ pub enum Problem {
     #[error("the file is larger than 16 MiB, so it is not a key store")]
     TooLarge,
     /// The password file is not text.
-    #[error("the file is not text, so it is not a password file")]
+    #[error("the file is not text in UTF-8, so it is not a password file")]
     PasswordNotText,
     /// The store requires a password, but none is configured.
     #[error("the store has a password, and none is set. Set `password` or `passwordPath` of this store")]

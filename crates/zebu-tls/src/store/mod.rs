@@ -129,11 +129,8 @@ impl Password {
             Self::Given(password) => Ok(password.clone()),
             Self::File(path) => {
                 let bytes = read(path).map_err(StoreError::at(path))?;
-                let text = text::decode(&bytes);
-                match text.contains('\0') {
-                    true => Err(StoreError::at(path)(Problem::PasswordNotText)),
-                    false => Ok(text.trim_end_matches('\n').into()),
-                }
+                let password = text::value(&bytes).map_err(|_| StoreError::at(path)(Problem::PasswordNotText))?;
+                Ok(password.as_str().into())
             }
         }
     }

@@ -3,7 +3,7 @@
 //! Votes compare only histories and ids, so they cannot show that a candidate accepts no connections, receives nothing,
 //! or has a hanging disk. After a winner has failed, both sides therefore avoid it for a while: the voters hold back
 //! the notifications that name it, and the winner does not propose itself. Either half is enough, so the other side may
-//! be a Java server or an earlier release.
+//! be a Java server.
 //!
 //! Both halves only delay votes, as a slow network could. No server votes for a shorter history than its own, and a
 //! leader still needs a quorum, so the winner still has every committed transaction. The delay ends early if the other

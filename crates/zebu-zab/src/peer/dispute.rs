@@ -174,7 +174,7 @@ impl Peer {
         })
     }
 
-    /// The identity in a notification to server `to`. Only Java and earlier releases show none.
+    /// The identity in a notification to server `to`. Only Java shows none.
     #[must_use]
     pub fn identity_for(&self, to: Sid) -> Option<EnsembleIdentity> {
         let may_elect =

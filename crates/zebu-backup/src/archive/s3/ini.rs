@@ -61,44 +61,7 @@ impl Ini {
     }
 }
 
-/// Parses a file as Python's `configparser` does, and returns its sections in their order. The error is the number of
-/// a line that is invalid, or that repeats a section or a key.
-pub(super) fn parse_strictly(bytes: &[u8]) -> Result<Vec<(String, Section)>, usize> {
-    let mut sections = Vec::<(String, Section)>::new();
-    let mut last_key = None::<(String, usize)>;
-    for (number, whole) in (1..).zip(zebu_proto::text::decode(bytes).lines()) {
-        let (line, indentation) = (whole.trim(), whole.len() - whole.trim_start().len());
-        if line.is_empty() || line.starts_with(['#', ';']) {
-            continue;
-        }
-        if let Some((key, _)) = last_key.as_ref().filter(|(_, outer)| indentation > *outer) {
-            let text = sections.last_mut().and_then(|(_, section)| section.get_mut(key));
-            text.ok_or(number)?.extend(["\n", line]);
-        } else if let Some((name, _)) = line.strip_prefix('[').and_then(|rest| rest.rsplit_once(']')) {
-            if sections.iter().any(|(earlier, _)| earlier == name) {
-                return Err(number);
-            }
-            sections.push((name.to_owned(), Section::new()));
-            last_key = None;
-        } else {
-            let ((_, section), (key, text)) = sections.last_mut().zip(line.split_once(['=', ':'])).ok_or(number)?;
-            let key = key.trim().to_lowercase();
-            if section.insert(key.clone(), text.to_owned()).is_some() {
-                return Err(number);
-            }
-            last_key = Some((key, indentation));
-        }
-    }
-    let inherited = Section::from_iter(
-        sections
-            .extract_if(.., |(name, _)| name == "DEFAULT")
-            .flat_map(|(_, keys)| keys),
-    );
-    let complete = |(name, own)| (name, inherited.clone().into_iter().chain::<Section>(own).collect());
-    Ok(sections.into_iter().map(complete).collect())
-}
-
-pub(super) fn kind_and_name(header: &str) -> (&'static str, String) {
+fn kind_and_name(header: &str) -> (&'static str, String) {
     let (first, rest) = header.split_once(char::is_whitespace).unwrap_or_default();
     let kind = ["profile", "services"].into_iter().find(|kind| *kind == first);
     let name = if kind.is_some() { rest } else { header };

@@ -47,9 +47,10 @@ const TIMEOUTS_MAX: usize = 3;
 /// Size of the chunks of a multipart upload. Some stores demand equal sizes. The 10,000 that S3 allows hold 312 GiB.
 const CHUNK_BYTES: usize = 32 << 20;
 
-/// Returns how the credentials differ from those that the AWS tools would choose.
+/// See [`credentials::doubt`].
 pub(super) fn warning(options: &StoreOptions, variables: &Variables) -> Option<String> {
-    credentials::choose(&Settings::read(variables).ok()?, options).ok()?.1
+    let settings = Settings::read(variables).ok()?;
+    credentials::doubt(&settings, &credentials::choose(&settings, options).ok()?)
 }
 
 pub(super) struct Client {

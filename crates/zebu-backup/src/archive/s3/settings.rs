@@ -31,6 +31,11 @@ impl<'v> Settings<'v> {
         settings.config = settings.file("AWS_CONFIG_FILE", "~/.aws/config")?;
         settings.credentials = settings.file("AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials")?;
         settings.profile = settings.profile(settings.profile_name()).unwrap_or_default();
+        for (key, text) in &settings.profile {
+            let invalid =
+                |error| Failure::Settings(format!("{key} in the profile {:?}: {error}", settings.profile_name()));
+            zebu_proto::text::check(plain(text)).map_err(invalid)?;
+        }
         Ok(settings)
     }
 

@@ -1,4 +1,4 @@
-//! Lists the clients of a server without control requests: Java ZooKeeper, or an earlier release of zebu.
+//! Lists the clients of a server without control requests: Java ZooKeeper.
 //!
 //! Source: `ServerCnxn.dumpConnectionInfo` for the four-letter words, `ServerCnxn.getConnectionInfo` for the admin port.
 
@@ -50,15 +50,17 @@ impl Ensemble {
     }
 
     fn admin_command(&self, admin: &Server, name: &str) -> Result<Value, String> {
-        // In HTTP/1.0, as after a four-letter word, the answer is everything up to the end of the connection.
-        let request = format!("GET /commands/{name} HTTP/1.0\r\nHost: {admin}\r\n\r\n");
-        let answer = words::send(admin, None, &request, self.ask.within)
-            .map_err(|error| error.to_string().replace(&request, name))?;
-        let answer = String::from_utf8_lossy(&answer);
-        let body = answer
-            .split_once("\r\n\r\n")
-            .and_then(|(_, body)| serde_json::from_str(body).ok());
-        body.ok_or_else(|| "this is not the admin port of a ZooKeeper server".to_owned())
+        let config = ureq::Agent::config_builder()
+            .proxy(None)
+            .max_redirects(0)
+            .http_status_as_error(false);
+        let agent = config.timeout_global(Some(self.ask.within)).build().new_agent();
+        let mut answer = agent
+            .get(format!("http://{admin}/commands/{name}"))
+            .call()
+            .map_err(|error| error.to_string())?;
+        serde_json::from_reader(std::io::BufReader::new(answer.body_mut().as_reader()))
+            .map_err(|_| "this is not the admin port of a ZooKeeper server".to_owned())
     }
 }
 

@@ -153,9 +153,7 @@ impl Meter {
 impl Counters {
     fn since(&self, before: Option<&Self>) -> Activity {
         let mut activity = Activity::default();
-        activity
-            .notes
-            .push("Java and older zebu servers tell no paths".to_owned());
+        activity.notes.push("Java servers tell no paths".to_owned());
         activity.notes.extend(self.clients.as_ref().err().cloned());
         let Some(before) = before else { return activity };
         let seconds = (self.at - before.at).as_secs_f64();

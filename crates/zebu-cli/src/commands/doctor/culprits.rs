@@ -13,7 +13,7 @@ const AREA: &str = "limits";
 /// `auth` is the user's login for the scheme `digest`.
 pub(super) fn examine(ask: &Ask, auth: Option<&str>, seen: &[Seen], findings: &mut Findings) {
     let request = &GetCulprits;
-    // Java logs a warning for each control request, and earlier releases of zebu refuse this one.
+    // Java logs a warning for each control request.
     let asked = seen.iter().filter(|one| one.runs(Product::Zebu));
     let answers = in_parallel(asked, |one| {
         let answer = ask.call_with_login(&one.server, &WithAuth { auth, request });

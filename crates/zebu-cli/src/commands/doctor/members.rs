@@ -33,7 +33,7 @@ const OWN_SETTINGS: [&str; 12] = [
 
 /// The most important of the settings that only zebu servers report.
 const FRAME_LIMIT: &str = "jute.maxbuffer";
-/// Features that Java servers and earlier releases lack, whatever their `zoo.cfg` says.
+/// Features that Java servers lack, whatever their `zoo.cfg` says.
 const FEATURES: [&str; 2] = ["keeper.enable", "linearizableReads"];
 /// Maximum number of these settings that are taken from one server.
 const MORE_SETTINGS_MAX: usize = 100;
@@ -159,7 +159,7 @@ fn report(verdict: Verdict, seen: &[Seen], findings: &mut Findings) {
     }
 }
 
-/// Adds the settings that `conf` leaves out, if the server reports them. Java servers and earlier releases do not.
+/// Adds the settings that `conf` leaves out, if the server reports them. Java servers do not.
 fn add_settings(ask: &Ask, one: &mut Seen) {
     let is_zebu = one.runs(Product::Zebu);
     let (Ok(configured), true) = (&mut one.configured, is_zebu) else {
@@ -217,7 +217,7 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
             "settings",
             format!("{key} differs: {}", by_whom(by_value)),
             match FEATURES.contains(key) {
-                true => "set it in each zoo.cfg; Java servers and earlier zebu releases lack it, so keep clients that need it away from them",
+                true => "set it in each zoo.cfg; Java servers lack it, so keep clients that need it away from them",
                 false => "members with different limits behave differently after each election; use the same value in each zoo.cfg",
             },
         );
@@ -235,7 +235,7 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
         findings.note(
             "settings",
             format!("{FRAME_LIMIT} and other settings were not compared for {}", reticent.join(", ")),
-            "Java servers and earlier zebu releases do not report them, nor servers that refuse conf; compare them by hand: a write that is too long for one of these servers makes it leave the ensemble",
+            "Java servers do not report them, nor servers that refuse conf; compare them by hand: a write that is too long for one of these servers makes it leave the ensemble",
         );
     } else if is_checked && differing.is_empty() {
         findings.good("settings", "all members that report their settings have the same ones");

@@ -159,14 +159,7 @@ impl Drain {
         let needs_quorum = !self.force && sid.is_some_and(|sid| survey.list.is_participant(sid));
         let must_check = needs_quorum && !survey.has_seen_quorum(sid);
         request.over_ms = self.over.as_millis().try_into().ok();
-        // Servers ask their leader before a drain since they count lost clients.
-        if before.clients_lost.is_some() {
-            (request.force, request.must_check) = (Some(self.force), Some(must_check));
-        } else if must_check {
-            return Err(Halt::Refused(format!(
-                "{server} runs an earlier zebu, and does not know which servers are draining; name the client ports of the other members with --others, or use --force"
-            )));
-        }
+        (request.force, request.must_check) = (Some(self.force), Some(must_check));
         let is_checked = operator.call(server, &request)?.checked == Some(true);
         if !needs_quorum || is_checked {
             return Ok(());

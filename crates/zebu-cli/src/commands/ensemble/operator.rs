@@ -72,9 +72,6 @@ impl Halt {
         let text = format!("{server}: {error}");
         match error {
             CallError::Refused(401, _) => Self::Refused(format!("{text}; {LOGIN_HINT}")),
-            CallError::Refused(404, why) if why.starts_with("unknown command") => {
-                Self::Refused(format!("{text}; the server runs an earlier zebu"))
-            }
             CallError::Refused(409, _) | CallError::Silent(_) => Self::Down(text),
             CallError::Refused(..) | CallError::Unsupported | CallError::Invalid(_) => Self::Refused(text),
         }

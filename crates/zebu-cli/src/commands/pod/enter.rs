@@ -193,16 +193,14 @@ fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<(Ids, bool)> {
         // DNS may still have an address that belongs to another pod now.
         Ok(state) if state.id != Some(sid.0) => None,
         Ok(State {
-            member_ids: Some(ids),
-            mode,
-            ..
+            member_ids: ids, mode, ..
         }) => {
             let is_serving = ["leader", "follower", "observer"].contains(&&*mode);
             Some((ids.into_iter().map(Sid).collect(), is_serving))
         }
         Err(CallError::Silent(_)) => None,
-        // Java and earlier releases tell only in a session.
-        Ok(_) | Err(_) => Some((ids_of(&list_by_session(ask, server)?), true)),
+        // Java tells only in a session.
+        Err(_) => Some((ids_of(&list_by_session(ask, server)?), true)),
     }
 }
 

@@ -79,7 +79,7 @@ impl Prepare {
 /// Reads a key of a secret.
 pub(super) fn read(path: &Path) -> Result<String, String> {
     let bytes = at(path, |path| fs::read(path))?;
-    Ok(text::decode(&bytes).trim_end_matches('\n').to_owned())
+    text::value(&bytes).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Returns one password for each user. The password of a single user is not split.

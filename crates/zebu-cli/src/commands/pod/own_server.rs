@@ -34,11 +34,8 @@ impl OwnServer {
     pub(super) fn state(&self) -> Result<(Sid, Ids, State)> {
         let state = self.ask.call(&self.address, &GetState);
         let state = state.map_err(|error| format!("{}: {error}", self.address))?;
-        let (own, members) = state
-            .id
-            .zip(state.member_ids.as_ref())
-            .ok_or("the server has no ensemble")?;
-        Ok((Sid(own), members.iter().copied().map(Sid).collect(), state))
+        let own = state.id.ok_or("the server has no ensemble")?;
+        Ok((Sid(own), state.member_ids.iter().copied().map(Sid).collect(), state))
     }
 
     /// Removes this server from the members. If it leads, `successor` takes over first.

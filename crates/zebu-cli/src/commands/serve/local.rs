@@ -21,7 +21,7 @@ use zebu_store::{Disk as _, RealDisk};
 
 use crate::common::exit_codes::Failure;
 use crate::common::options::Defines;
-use crate::common::text::table;
+use crate::common::text::{quoted, table};
 use crate::common::{json, processes};
 
 /// The variable in which a member finds the process id of its supervisor.
@@ -480,14 +480,6 @@ fn is_stopped(stop: &Receiver<()>) -> bool {
 
 fn failed(path: &Path, error: impl Display) -> Failure {
     Failure::of_server(format!("{}: {error}", path.display()))
-}
-
-/// Quotes a word for a shell, if necessary.
-fn quoted(word: &str) -> String {
-    match word.chars().all(|c| c.is_alphanumeric() || "/._-=:,".contains(c)) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
 }
 
 fn print(text: impl Display) {

@@ -71,20 +71,12 @@ fn update_request(marker: &Path, config: &Config, is_lost: bool) -> io::Result<(
 
 /// Says where `folder` is, if the text of `/proc/self/mountinfo` shows that it ends with the container or its pod.
 fn short_lived(mountinfo: &str, folder: &Path) -> Option<&'static str> {
-    let mounts = mountinfo.lines().filter_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let mut fields = mount.split(' ').skip(3);
-        let (source, point) = (fields.next()?, fields.next()?.replace("\\040", " "));
-        folder.starts_with(&point).then_some((point, source, file_system))
-    });
-    match mounts
-        .filter(|(point, ..)| point != "/")
-        .max_by_key(|(point, ..)| point.len())
-    {
+    let around = Volumes::mounts_in(mountinfo).filter(|(_, point, _)| point != "/" && folder.starts_with(point));
+    match around.max_by_key(|(_, point, _)| point.len()) {
         None => (!mountinfo.is_empty()).then_some("on no volume"),
-        Some((_, _, file_system)) if file_system.starts_with("tmpfs ") => Some("in memory"),
-        Some((_, source, _)) if source.contains("/kubernetes.io~empty-dir/") => Some("on an emptyDir"),
-        Some((_, source, _)) => Volumes::is_anonymous(source).then_some("on an anonymous volume"),
+        Some((.., true)) => Some("in memory"),
+        Some((source, ..)) if source.contains("/kubernetes.io~empty-dir/") => Some("on an emptyDir"),
+        Some((source, ..)) => Volumes::is_anonymous(source).then_some("on an anonymous volume"),
     }
 }
 

@@ -5,9 +5,10 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use encoding_rs_io::DecodeReaderBytesBuilder;
 use jiff::tz::TimeZone;
 use zebu_client::Servers;
-use zebu_proto::text::{self, Encoding, Text};
+use zebu_proto::text::NotText;
 
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
@@ -95,17 +96,24 @@ impl<R: Read> Read for ShortLines<R> {
     }
 }
 
-/// Converts a file of commands that has a byte-order mark, is in UTF-16, or ends its lines with CR alone. Other input
-/// passes unchanged, because node data may be binary, and line by line, because its writer may wait for each result.
-fn decoded(input: &mut dyn BufRead) -> io::Result<impl BufRead> {
+/// Converts a file of commands that has a byte-order mark, or ends its lines with CR alone. Other input passes unchanged,
+/// because znode data may be binary, and line by line, because its writer may wait for each result.
+fn decoded(input: impl Read) -> io::Result<impl BufRead> {
+    let mut input = BufReader::new(
+        DecodeReaderBytesBuilder::new()
+            .utf8_passthru(true)
+            .strip_bom(true)
+            .build(input),
+    );
     let mut head = Vec::new();
     input.read_until(b'\n', &mut head)?;
-    let encoding = Text::decode(head.clone()).encoding;
-    if encoding == Encoding::Utf16 {
-        input.read_to_end(&mut head)?;
+    if head.iter().take(2).any(|byte| *byte == 0) {
+        return Err(io::Error::other(NotText));
     }
-    if encoding != Encoding::Utf8 || (head.contains(&b'\r') && !head.ends_with(b"\n")) {
-        head = text::decode(&head).into_bytes();
+    if !head.ends_with(b"\n") {
+        head.iter_mut()
+            .filter(|byte| **byte == b'\r')
+            .for_each(|byte| *byte = b'\n');
     }
     Ok(Cursor::new(head).chain(input))
 }
@@ -150,7 +158,7 @@ mod tests {
     #[test]
     fn commands_are_read_as_editors_save_them() {
         for mut input in [
-            "\u{feff}a\r\nb\n".as_bytes(),
+            "\u{feff}a\nb\n".as_bytes(),
             b"a\rb\r",
             b"\xff\xfea\0\n\0b\0\n\0",
             b"a\nb\n",

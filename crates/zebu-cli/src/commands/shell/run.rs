@@ -7,6 +7,7 @@ use std::num::NonZeroUsize;
 use zebu_client::subtree::set_acls;
 use zebu_client::{Client, ClientError};
 use zebu_proto::ErrorCode;
+use zebu_proto::text;
 
 use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, UsageError};
 use super::context::Context;
@@ -548,8 +549,13 @@ impl Nodes<'_> {
             Members::Change { joining, leaving } => (joining, leaving, None),
             Members::All(members) => (None, None, Some(members)),
             Members::File(path) => {
-                let bytes = fs::read(&path).map_err(|source| ShellError::File { path, source })?;
-                (None, None, Some(members_of(&zebu_proto::text::decode(&bytes))))
+                let read = |bytes: Vec<u8>| text::check(members_of(&text::decode(&bytes))).map_err(io::Error::other);
+                let members = fs::read(&path).and_then(read);
+                (
+                    None,
+                    None,
+                    Some(members.map_err(|source| ShellError::File { path, source })?),
+                )
             }
         };
         let result = self.client.reconfig(

@@ -485,6 +485,7 @@ fn wildcard_in_the_own_line_of_each_server_is_no_difference() {
 fn looking(sid: i64, peers: &[i64], nodes: u64, reason: &str) -> Seen {
     let state = serde_json::json!({
         "id": sid, "mode": "looking", "peers": peers, "voters": [1, 2, 3], "draining": false, "clients": 0, "nodes": nodes,
+        "member_ids": [1, 2, 3], "clients_staying": 0, "clients_may_return": false, "clients_lost": 0,
     });
     Seen {
         state: serde_json::from_value(state).unwrap(),

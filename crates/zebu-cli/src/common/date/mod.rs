@@ -67,7 +67,7 @@ fn parse_at(text: &str, now: &ZonedDateTime) -> Result<Timestamp, String> {
     }
     let (civil, zone) = match civil(&words, now) {
         Some(read) => read,
-        None => pasted::read(&words.join(" "), now)?.ok_or(
+        None => pasted::read(&words, now)?.ok_or(
             "expected a time such as '2026-01-31 14:05', '2026-01-31 14:05:30 UTC', '2026-01-31T14:05:30+01:00', 'yesterday 14:05' or '10m ago'",
         )?,
     };
@@ -188,7 +188,7 @@ mod tests {
             "2026-01-31 14:05",
             " 2026-01-31\u{a0} 14:05:00\r",
             "2026-01-31T14:05",
-            "2026/01/31 14:05",
+            "2026/01/31 14:05:00",
             "2026-01-31 14:05:00,000",
             "2026-01-31T13:05:00Z",
             "2026-01-31t13:05:00z",
@@ -217,21 +217,10 @@ mod tests {
     #[test]
     fn times_that_programs_print_are_read() {
         for text in [
-            // The console, and browsers of several locales.
+            // The console.
             "2026-01-31 18:35:07 +05:30",
             "2026-01-31 08:05:07 -05:00",
             "Jan 31, 2026, 2:05:07\u{202f}PM",
-            "Jan 31, 2026 at 2:05:07 PM",
-            "Jan 31, 2026, 2:05:07 p.m.",
-            "31 Jan 2026, 14:05:07",
-            "31 Jan 2026, 2:05:07 pm",
-            "31.01.2026, 14:05:07",
-            "31. 1. 2026 14:05:07",
-            "31 janv. 2026, 14:05:07",
-            "31 ene 2026, 14:05:07",
-            "31 de jan. de 2026, 14:05:07",
-            "2026年1月31日 14:05:07",
-            "2:05:07 PM",
             // `inspect` and `stat`.
             "1/31/26, 1:05:07 PM UTC",
             "1/31/26, 2:05:07 PM CET",
@@ -245,11 +234,6 @@ mod tests {
             "Sat, 31 Jan 2026 14:05:07 +0100",
             "2026-01-31T14:05:07,000000000+01:00",
             "2026-01-31 14:05:07.000000000+01:00",
-            // `date` in other languages.
-            "Sa 31. Jan 14:05:07 CET 2026",
-            "sam. 31 janv. 2026 14:05:07 CET",
-            "sáb 31 ene 2026 14:05:07 CET",
-            "sab 31 gen 2026, 14:05:07, CET",
             // Kafka and ClickHouse.
             "[2026-01-31 14:05:07,000]",
             "2026.01.31 14:05:07.000000",
@@ -263,61 +247,27 @@ mod tests {
             "9min 53s ago",
             // kubectl.
             "2026-01-31T13:05:07.000000000Z",
-            "I0131 14:05:07.000000",
-            // Kibana, and JavaScript's own form.
+            // Kibana.
             "Jan 31, 2026 @ 14:05:07.000",
-            "January 31st 2026, 14:05:07.000",
-            "Sat Jan 31 2026 14:05:07 GMT+0100 (Central European Standard Time)",
             // Alertmanager and Prometheus.
             "2026-01-31 13:05:07.000 +0000 UTC",
             "2026-01-31 21:05:07 +0800 CST",
-            "13:05:07, 2026-01-31 (UTC)",
             "ts=2026-01-31T13:05:07.000Z",
             "time=\"2026-01-31T13:05:07.000Z\"",
             "1769864707.000",
             "9m 53.000s ago",
-            "31/01/2026 14:05:07",
-            "1/31/2026, 2:05:07 PM",
         ] {
             assert_eq!(read(text).as_deref(), Ok("2026-01-31T13:05:07Z"), "{text}");
         }
         for (text, expected) in [
             ("1/2/26, 12:05:07 AM UTC", "2026-01-02T00:05:07Z"),
             ("Jan  2, 2026, 12:05:07 PM", "2026-01-02T11:05:07Z"),
-            ("3 Sept 2025, 14:05:07", "2025-09-03T12:05:07Z"),
-            ("mar. 04 mars 2025 14:05:07 CET", "2025-03-04T13:05:07Z"),
             ("Mar  5 14:05:07", "2025-03-05T13:05:07Z"),
-            ("10 ago 2025, 14:05:07", "2025-08-10T12:05:07Z"),
-            ("02.01.2026, 14:05:07", "2026-01-02T13:05:07Z"),
-            ("01/01/2026", "2025-12-31T23:00:00Z"),
             ("Dec 31 23:59:59.25", "2025-12-31T22:59:59.25Z"),
             ("1769864707.25", "2026-01-31T13:05:07.25Z"),
         ] {
             assert_eq!(read(text).as_deref(), Ok(expected), "{text}");
         }
-    }
-
-    #[test]
-    fn spelling_with_two_meanings_is_refused_with_both() {
-        for (text, meanings) in [
-            ("01/02/2026", ["2026-01-02", "2026-02-01"]),
-            ("1/2/2026, 2:05:07 PM", ["2026-01-02 14:05:07", "2026-02-01 14:05:07"]),
-            (
-                "1/2/26 14:05 UTC",
-                ["2026-01-02 14:05:00 UTC", "2026-02-01 14:05:00 UTC"],
-            ),
-            ("26/01/31 14:05:07", ["2031-01-26", "2026-01-31"]),
-            ("Sat Jan 31 14:05:07 CST 2026", ["-06:00", "+08:00"]),
-            ("14:05 PST", ["-08:00", "+08:00"]),
-            ("2026-10-25 02:30", ["02:30:00.000 +02:00", "02:30:00.000 +01:00"]),
-        ] {
-            let error = read(text).unwrap_err();
-            assert!(
-                meanings.iter().all(|meaning| error.contains(meaning)),
-                "{text}: {error}"
-            );
-        }
-        assert!(read("Fri 2026-01-31 14:05").unwrap_err().contains("is a Saturday"));
     }
 
     #[test]
@@ -337,11 +287,15 @@ mod tests {
             "Jan 31 Feb 14:05",
             "31 sty 2026, 14:05:07",
             "Sat",
+            "01/02/2026",
+            "1/2/2026, 2:05:07 PM",
+            "26/01/31 14:05:07",
+            "Fri 2026-01-31 14:05:00",
         ] {
             assert!(read(text).is_err_and(|error| error.contains("10m ago")), "{text}");
         }
-        for text in ["2026-10-25 02:30", "2026-03-29 02:30"] {
-            assert!(read(text).unwrap_err().contains("add an offset"), "{text}");
+        for text in ["2026-10-25 02:30", "2026-03-29 02:30", "Sat Jan 31 14:05:07 CST 2026"] {
+            assert!(read(text).unwrap_err().contains("an offset"), "{text}");
         }
     }
 

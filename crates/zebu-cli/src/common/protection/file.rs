@@ -123,6 +123,9 @@ fn parse(text: &str) -> Result<BTreeMap<String, String>, String> {
         let (name, rest) = line.split_at(line.find(['=', ' ', '\t']).unwrap_or(line.len()));
         let value = rest.trim_start().strip_prefix('=').unwrap_or(rest).trim_start();
         let value = bare(value).ok_or_else(|| format!("line {number}: a quote must enclose the whole value"))?;
+        text::check(name)
+            .and(text::check(&value))
+            .map_err(|error| format!("line {number}: {error}"))?;
         let is_alone = rest.is_empty() || rest.trim_start().starts_with('#');
         let names = VALUED.map(|(name, _)| name);
         let fault = match (names.contains(&name), SWITCHES.contains(&name)) {

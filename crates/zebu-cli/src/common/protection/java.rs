@@ -44,7 +44,7 @@ pub(crate) struct JavaProperties(BTreeMap<String, (String, Place)>);
 impl JavaProperties {
     /// Adds system properties from the JVM options in this process's environment.
     pub(crate) fn add_environment(&mut self) {
-        self.add_variables(|name| std::env::var_os(name).map(|value| text::decode(value.as_encoded_bytes())));
+        self.add_variables(|name| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned()));
     }
 
     /// Adds system properties from the JVM options in environment variables. `variable` looks up a variable by name.
@@ -72,7 +72,10 @@ impl JavaProperties {
                 max_bytes: FILE_BYTES_MAX,
             });
         }
-        let text = text::decode(&std::fs::read(path).map_err(unreadable)?);
+        let text = text::Text::decode(std::fs::read(path).map_err(unreadable)?).whole();
+        if text.contains('\0') {
+            return Err(unreadable(std::io::Error::other(text::NotText)));
+        }
         let place = |line| Place::File {
             path: path.to_owned(),
             line,

@@ -206,7 +206,8 @@ impl ProtectionOptions {
         }
         let bytes = bytes
             .map_err(|error| ProtectionError::Digest(format!("cannot read {}: {error}", before_password(&origin))))?;
-        match text::decode(&bytes).trim_matches('\n') {
+        let text = text::value(&bytes).map_err(|error| ProtectionError::Digest(format!("{origin}: {error}")))?;
+        match text.trim_matches('\n') {
             line if line.contains(':') && !line.contains('\n') => Ok(Some(line.into())),
             _ => Err(ProtectionError::Digest(format!(
                 "{origin} must contain one line: USER:PASSWORD"
@@ -379,11 +380,12 @@ impl ProtectionOptions {
     fn password_of(&self, user: &str) -> Result<Secret, ProtectionError> {
         match &self.password_file {
             Some(path) => {
-                let bytes = std::fs::read(path).map_err(|source| ProtectionError::Password {
+                let read = std::fs::read(path).and_then(|bytes| text::value(&bytes).map_err(std::io::Error::other));
+                let password = read.map_err(|source| ProtectionError::Password {
                     path: path.clone(),
                     source,
                 })?;
-                Ok(text::decode(&bytes).trim_end_matches('\n').into())
+                Ok(password.as_str().into())
             }
             None => variable("ZEBU_PASSWORD").ok_or_else(|| ProtectionError::NoPassword(user.to_owned())),
         }
@@ -427,9 +429,17 @@ mod tests {
             password_file: Some(file.path().to_owned()),
             ..ProtectionOptions::default()
         };
-        for bytes in ["\u{feff}aü\r\n".as_bytes(), b"a\xfc\r", b"\xff\xfea\0\xfc\0\r\0\n\0"] {
+        for bytes in ["\u{feff}aü\r\n".as_bytes(), b"\xff\xfea\0\xfc\0\r\0\n\0"] {
             std::fs::write(&file, bytes).unwrap();
             assert_eq!(options.password_of("bob").unwrap().reveal(), "aü");
         }
+        std::fs::write(&file, b"a\xfc\r").unwrap();
+        assert!(
+            options
+                .password_of("bob")
+                .unwrap_err()
+                .to_string()
+                .contains("not UTF-8")
+        );
     }
 }

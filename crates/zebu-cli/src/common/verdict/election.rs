@@ -135,7 +135,7 @@ fn unable(voters: &Voters<'_>) -> Option<(String, String)> {
             false => "",
         };
         format!(
-            "start {}; only if that data is lost for good, follow docs/quorum-loss.md{if_new}",
+            "start {}; only if that data is lost for good, follow docs/damage.md#lost-quorum{if_new}",
             voters.names(&missing)
         )
     } else if !unasked.is_empty() {
@@ -152,7 +152,7 @@ fn unable(voters: &Voters<'_>) -> Option<(String, String)> {
             (Some(_), Some((zxid, ahead))) => format!(
                 "if no missing file can be put back, rebuild the ensemble from the {} {}, which has more than any \
                  possible leader (up to {zxid:#x}): stop all members, run zebu restore --from DATADIR --config ZOO_CFG there, and \
-                 continue as in docs/quorum-loss.md. If it was left out of a restore, stop it instead, and ask again",
+                 continue as in docs/damage.md#lost-quorum. If it was left out of a restore, stop it instead, and ask again",
                 if ahead.sid.is_some_and(|sid| voters.all.contains(&sid)) {
                     "voter"
                 } else {
@@ -180,7 +180,7 @@ fn weightless(voters: &Voters<'_>) -> Option<(String, String)> {
     (!with_data.is_empty() && with_data.is_subset(&weightless)).then(|| {
         let names = voters.names(&with_data);
         let cause = format!("only voters of weight 0 have data, and these cannot be elected: {names}");
-        let step = "rebuild the ensemble from their data, as in docs/quorum-loss.md";
+        let step = "rebuild the ensemble from their data, as in docs/damage.md#lost-quorum";
         (cause, step.to_owned())
     })
 }

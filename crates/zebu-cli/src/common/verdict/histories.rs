@@ -69,7 +69,11 @@ pub(super) fn beside_quorum(survey: &Survey) -> Option<String> {
     });
     (!sides.is_empty()).then(|| {
         let (quorum, sides, advice) = (holdings(serving), sides.join("; "), String::from_iter(advice));
-        format!("the members have different histories: the quorum that serves {quorum}; {sides}. See docs/identity.md{advice}")
+        let cause = match is_blank(serving) || outside().all(is_blank) {
+            true => "a member has not taken the data of the others",
+            false => "the members have different histories",
+        };
+        format!("{cause}: the quorum that serves {quorum}; {sides}. See docs/identity.md{advice}")
     })
 }
 
@@ -126,10 +130,10 @@ pub(super) fn standoff(voters: &Voters<'_>) -> Option<(String, String)> {
             one.server
         ));
     }
-    // Java and earlier releases have no such command.
+    // Java has no such command.
     if answers.iter().any(|(_, one)| data(one).is_none()) {
         steps.push(
-            "to give up the data of a voter that has no command, rebuild the ensemble as in docs/quorum-loss.md"
+            "to give up the data of a voter that has no command, rebuild the ensemble as in docs/damage.md#lost-quorum"
                 .to_owned(),
         );
     }

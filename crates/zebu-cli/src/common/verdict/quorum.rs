@@ -49,7 +49,7 @@ fn shared_id(seen: &[Seen]) -> Option<String> {
             format!(
                 "{} have the same id, {shared}. Next step: write the number of each one's own server.N line into its \
                  myid, and restart it. If these are addresses of one server, start the missing ones with their data, \
-                 or follow docs/quorum-loss.md if that is lost",
+                 or follow docs/damage.md#lost-quorum if that is lost",
                 twins.join(" and ")
             )
         })
@@ -71,7 +71,7 @@ fn remedy(seen: &[Seen], missing: usize) -> String {
     };
     format!(
         "Start the missing servers with their data{more}. Until then, members cannot be added or removed. If their data is \
-         lost, do not start empty servers in their place: follow docs/quorum-loss.md"
+         lost, do not start empty servers in their place: follow docs/damage.md#lost-quorum"
     )
 }
 

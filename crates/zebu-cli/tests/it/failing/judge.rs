@@ -80,10 +80,11 @@ impl Case {
         }
         self.message_is_true(run)?;
         self.price_was_named()?;
-        // The superuser has no excuse but these. The first two ask for a choice. The last two mean that the work was done before.
+        // The superuser has no excuse but these. The first three ask for a choice. The last two mean that the work was done before.
         let excuses = [
             SPARED_ADVICE,
             "Restore them too with --overwrite",
+            "the moved data would expire",
             "is ephemeral",
             "are ephemeral",
             "not empty",

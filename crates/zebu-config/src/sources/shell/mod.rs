@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use self::lexer::{Command, Joined, Lexer, Operator, Part, Word};
 use crate::model::error::ConfigError;
 use crate::model::notice::Place;
-use crate::sources::text::read_bytes;
+use crate::sources::text::read_lines;
 
 /// Placeholder for any part of a value that zebu cannot evaluate without running a shell. NUL is safe to use, because a
 /// real shell variable never contains it.
@@ -140,7 +140,7 @@ impl<'a> Variables<'a> {
     }
 
     fn read_file(&mut self, path: &Path, joined: Joined) -> Result<(), ConfigError> {
-        let text = zebu_proto::text::decode(&read_bytes(path)?);
+        let text = read_lines(path)?;
         self.files += 1;
         let outer = std::mem::replace(&mut self.file, path.to_owned());
         for (number, line) in (1..).zip(text.lines()) {

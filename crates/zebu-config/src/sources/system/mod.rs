@@ -7,18 +7,17 @@ mod unread;
 
 use std::path::Path;
 
-use zebu_proto::text::decode;
+use zebu_proto::text;
 
 pub(crate) use self::unevaluated::Unevaluated;
 use self::unread::Unread;
-use crate::image;
 use crate::model::error::ConfigError;
 use crate::model::notice::{Notice, NoticeKind, Place};
 use crate::model::observing::Spans;
 use crate::model::security::property_of_every_jvm;
 use crate::sources::otel;
 use crate::sources::shell::{Assigned, Outlook, UNKNOWN, Variables, is_odd_space};
-use crate::sources::text::read_bytes;
+use crate::sources::text::read_lines;
 
 /// Environment variables that hold JVM options, lowest priority first.
 ///
@@ -142,7 +141,7 @@ impl SystemProperties {
     /// Reads this process's environment; see [`SystemProperties::from_environment`].
     #[must_use]
     pub fn from_process_environment() -> Self {
-        let variable = |name: &str| std::env::var_os(name).map(|value| decode(value.as_encoded_bytes()));
+        let variable = |name: &str| std::env::var_os(name).map(|value| value.to_string_lossy().into_owned());
         Self {
             others: Some(variable),
             unread: Unread::among(std::env::vars_os()),
@@ -172,7 +171,7 @@ impl SystemProperties {
                 SOURCED,
                 OTLP_ENDPOINT,
                 logging::VARIABLE,
-                image::IN_IMAGE,
+                IN_IMAGE,
             ])
             .chain(otel::names());
         Self {
@@ -210,7 +209,7 @@ impl SystemProperties {
     /// Returns whether the environment is that of one of zebu's images.
     pub(crate) fn is_of_image(&self) -> bool {
         let mut variables = self.variables.iter();
-        variables.any(|(name, value)| *name == image::IN_IMAGE && image::is_on(value))
+        variables.any(|(name, value)| *name == IN_IMAGE && is_on(value))
     }
 
     /// Collects the properties from all sources, including scripts such as `java.env` in `folder`.
@@ -312,6 +311,15 @@ impl SystemProperties {
     }
 }
 
+/// Both images set this variable.
+pub const IN_IMAGE: &str = "ZEBU_IN_IMAGE";
+
+/// Returns whether the value of a variable means yes.
+#[must_use]
+pub fn is_on(value: &str) -> bool {
+    matches!(&*value.trim().to_ascii_lowercase(), "1" | "yes" | "true")
+}
+
 /// Returns the file from which a JVM reads further options, if `word` names one.
 fn option_file(word: &str) -> Option<&str> {
     word.strip_prefix('@')
@@ -342,10 +350,10 @@ impl Properties {
         let mut options = Vec::new();
         for word in words {
             let file = option_file(&word).filter(|file| !file.contains(UNKNOWN));
-            match file.map(|file| read_bytes(Path::new(file))) {
+            match file.map(|file| read_lines(Path::new(file))) {
                 None => options.push(word),
-                Some(Ok(bytes)) => {
-                    for line in decode(&bytes).lines() {
+                Some(Ok(text)) => {
+                    for line in text.lines() {
                         options.extend(
                             split_quoted(line)
                                 .0
@@ -385,6 +393,12 @@ impl Properties {
                     self.notices
                         .push(Notice::new(place, NoticeKind::UnknownOption { option }));
                 }
+                Some(name_and_value) if text::check(name_and_value).is_err() => self.errors.push(ConfigError::Value {
+                    place: place.clone(),
+                    key: name_and_value.split('=').next().unwrap_or_default().to_owned(),
+                    value: "...".to_owned(),
+                    allowed: "text in UTF-8".to_owned(),
+                }),
                 Some(name_and_value) if !name_and_value.is_empty() => {
                     self.list.push(property(place.clone(), name_and_value));
                 }

@@ -249,23 +249,17 @@ fn a_resumption_keeps_its_bytes_and_counts_only_if_complete_and_valid() {
 fn doubts_and_records_about_the_ensemble_keep_their_bytes() {
     let identity = "7a456e31 fffffffffffffff8 00000002";
     let mut bytes = Vec::new();
-    for (would_leave, round) in [(false, "fffffffffffffffe"), (true, "fffffffffffffffd")] {
-        let doubt = Doubt {
-            would_leave,
-            ..Doubt::new(Sid(3), Epoch(0x80_0004))
-        };
-        let message = ElectionMessage {
-            notification: doubt.encode(),
-            config: Some(&b"a"[..]),
-            change: Some(&b"b"[..]),
-            identity: Some(IDENTITY),
-            inventory: None,
-        };
-        message.encode(&mut bytes);
-        let vote = "00000000 0000000000000003 0000040000000000";
-        let rest = "ffffffffffffffff 00000002 00000001 61 00000001 62";
-        expect_bytes(&core::mem::take(&mut bytes), &[vote, round, rest, identity]);
-    }
+    let message = ElectionMessage {
+        notification: Doubt::new(Sid(3), Epoch(0x80_0004)).encode(),
+        config: Some(&b"a"[..]),
+        change: Some(&b"b"[..]),
+        identity: Some(IDENTITY),
+        inventory: None,
+    };
+    message.encode(&mut bytes);
+    let (vote, round) = ("00000000 0000000000000003 0000040000000000", "fffffffffffffffd");
+    let rest = "ffffffffffffffff 00000002 00000001 61 00000001 62";
+    expect_bytes(&core::mem::take(&mut bytes), &[vote, round, rest, identity]);
     assert_eq!(ASKING_ROUND, -1);
 
     let introduction = Introduction {
@@ -290,26 +284,21 @@ fn doubts_and_records_about_the_ensemble_keep_their_bytes() {
 
 #[test]
 fn doubts_survive_the_wire_and_differ_from_votes() {
-    for would_leave in [false, true] {
-        let doubt = Doubt {
-            would_leave,
-            ..Doubt::new(Sid(3), Epoch(u32::MAX))
-        };
-        let notification = doubt.encode();
-        let message = ElectionMessage {
-            notification,
-            config: Some(&b""[..]),
-            change: None,
-            identity: None,
-            inventory: None,
-        };
-        let mut bytes = Vec::new();
-        message.encode(&mut bytes);
-        let read = ElectionMessage::decode(&bytes).unwrap().notification;
-        assert_eq!(Doubt::decode(&read), Some(doubt));
-        for round in [-1, 0, 1] {
-            assert_eq!(Doubt::decode(&Notification { round, ..notification }), None);
-        }
+    let doubt = Doubt::new(Sid(3), Epoch(u32::MAX));
+    let notification = doubt.encode();
+    let message = ElectionMessage {
+        notification,
+        config: Some(&b""[..]),
+        change: None,
+        identity: None,
+        inventory: None,
+    };
+    let mut bytes = Vec::new();
+    message.encode(&mut bytes);
+    let read = ElectionMessage::decode(&bytes).unwrap().notification;
+    assert_eq!(Doubt::decode(&read), Some(doubt));
+    for round in [-1, 0, 1] {
+        assert_eq!(Doubt::decode(&Notification { round, ..notification }), None);
     }
 }
 

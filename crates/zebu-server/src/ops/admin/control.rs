@@ -283,7 +283,6 @@ fn state(shared: &Shared, ids: &[Id], is_local: bool) -> Json {
         .unzip();
     state.data = data;
     state.members = (is_spared == Some(true) || may_see_settings(shared, ids, is_local)).then(|| list.to_string());
-    state.member_ids = Some(list.members.keys().map(|sid| sid.0).collect());
     Json::Object(fields_of(&state))
 }
 

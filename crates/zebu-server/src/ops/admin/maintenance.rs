@@ -153,10 +153,10 @@ pub(super) fn state(shared: &Shared) -> State {
         clients: clients.len(),
         clients_staying: clients.iter().filter(|conn| stays(shared, conn)).count(),
         clients_may_return,
-        clients_lost: Some(lost),
+        clients_lost: lost,
         checked: None,
         members: None,
-        member_ids: None,
+        member_ids: list.members.keys().map(|sid| sid.0).collect(),
         data: None,
     }
 }
@@ -239,7 +239,7 @@ async fn begin_with_permission(
     let why = match shared.clients.drain.end_question(&question) {
         Some((answer, Some(schedule))) => return Ok((answer == DrainAnswer::Granted, schedule)),
         Some((DrainAnswer::Unchecked, None)) => {
-            "the leader does not know which servers are draining, because members run Java ZooKeeper or an earlier zebu; name the client ports of the other members with --others; they must allow the words srvr and conf"
+            "the leader does not know which servers are draining, because members run Java ZooKeeper; name the client ports of the other members with --others; they must allow the words srvr and conf"
         }
         Some((DrainAnswer::Refused | DrainAnswer::Granted, None)) => {
             "this would cost the quorum: too many other voters are draining or down; bring them into service first"

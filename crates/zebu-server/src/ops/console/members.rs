@@ -200,7 +200,7 @@ fn places_in(list: &QuorumConfig, own: Option<Known>) -> BTreeMap<Sid, Option<Ho
 /// Sends a request of `zebu top` or `zebu who` to the other members, as a stranger without a login. Returns one object
 /// for each, with its `id`, and with its answer or an `error`.
 pub(super) async fn ask_others(shared: &Arc<Shared>, console: &Console, request: &impl Request) -> Vec<Value> {
-    const UNABLE: &str = "it does not answer this request; it runs Java ZooKeeper or an older zebu, or requires TLS";
+    const UNABLE: &str = "it does not answer this request; it runs Java ZooKeeper, or requires TLS";
     let _turn = console.questions.acquire().await;
     let mut asking = JoinSet::new();
     let others = places(shared)

@@ -227,19 +227,19 @@ fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
     if has_no_leader && !is_damaged && store.has_vote_after_set_aside() == Some(true) {
         return Some(Severity::Warning.because(
             "this server's data was set aside, and it votes only for a server that has data",
-            "start the voter whose data is to be kept; if none has any, see quorum-loss.md",
+            "start the voter whose data is to be kept; if none has any, see damage.md#lost-quorum",
         ));
     }
     if has_no_leader && !is_damaged && store.awaits_repair() {
         return Some(Severity::NotReady.because(
             "this server's data was set aside, and it does not vote until the others have sent theirs",
-            "start a quorum of the other servers; if too few have data, see quorum-loss.md",
+            "start a quorum of the other servers; if too few have data, see damage.md#lost-quorum",
         ));
     }
     (has_no_leader && !is_damaged && store.awaits_refill()).then(|| {
         Severity::NotReady.because(
             "this server lacks data, and does not vote until a leader has sent all of it (db.autocreate=false)",
-            "start a quorum of the other servers; if too few have data, see quorum-loss.md; to begin a new ensemble, create the \
+            "start a quorum of the other servers; if too few have data, see damage.md#lost-quorum; to begin a new ensemble, create the \
              file initialize in dataLogDir, and restart",
         )
     })

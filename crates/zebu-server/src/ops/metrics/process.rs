@@ -5,7 +5,7 @@ use crate::base::procfs::{Process, open_files, open_files_max};
 
 /// Adds the process metrics to the Prometheus page. Memory usage is also reported under the JVM heap metric names, so
 /// that alert rules written for Java ZooKeeper keep working.
-pub(super) fn add(process: &Process, page: &mut Page<'_>, has_new_names: bool) {
+pub(super) fn add(process: &Process, limit_bytes: Option<u64>, page: &mut Page<'_>, has_new_names: bool) {
     let (used, max) = match has_new_names {
         true => ("jvm_memory_used_bytes", "jvm_memory_max_bytes"),
         false => ("jvm_memory_bytes_used", "jvm_memory_bytes_max"),
@@ -19,8 +19,8 @@ pub(super) fn add(process: &Process, page: &mut Page<'_>, has_new_names: bool) {
         ),
         (
             max,
-            "Memory that this process may use: the limit of its control group, or the memory of the machine",
-            process.memory_bytes_max,
+            "Memory that this process may use: its memory limit, or else the memory of the machine",
+            limit_bytes.or(process.memory_bytes_max),
         ),
     ];
     for (name, help, bytes) in memory {

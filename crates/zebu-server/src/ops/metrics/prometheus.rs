@@ -31,7 +31,12 @@ pub(crate) fn page(shared: &Shared, wanted: &Wanted) -> String {
     beans::add(&view, &mut page);
     if wanted.with_process {
         let has_new_names = wanted.names == MetricNames::Release310;
-        process::add(&Process::read(), &mut page, has_new_names);
+        process::add(
+            &Process::read(),
+            view.shared.memory.limit_bytes(),
+            &mut page,
+            has_new_names,
+        );
     }
     if wanted.is_open {
         page.text.push_str("# EOF\n");

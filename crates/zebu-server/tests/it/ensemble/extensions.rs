@@ -1,4 +1,4 @@
-//! Tests ClickHouse Keeper's operations in ensembles. A member without `keeper.enable` stands for Java and earlier releases.
+//! Tests ClickHouse Keeper's operations in ensembles. A member without `keeper.enable` stands for Java.
 
 use zebu_testkit::client::extensions::{create_if_not_exists, remove_recursive};
 use zebu_testkit::client::{Handshake, Mode, Op, Session};

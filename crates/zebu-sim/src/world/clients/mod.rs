@@ -365,7 +365,7 @@ impl World {
         let floor = self.checker.last_acknowledged();
         let seen = self.clients.iter().map(|client| client.seen).fold(floor, Zxid::max);
         let now = self.now;
-        let has_current_leader = self.has_current_leader(self.source_of(number).epoch);
+        let has_zebu_leader = self.has_zebu_leader(self.source_of(number).epoch);
         let client = &mut self.clients[number];
         let State::Open(conn) = client.state else { return };
         let earlier = client.waiting.len();
@@ -402,7 +402,7 @@ impl World {
                 is_logged_in: client.is_logged_in,
                 floor,
                 linearizable_floor: has_gate.then_some(seen),
-                trusts_sync: has_gate || has_current_leader || !self.plan.has_linearizable_reads,
+                trusts_sync: has_gate || has_zebu_leader || !self.plan.has_linearizable_reads,
             });
         }
         client.sent_at = now;

@@ -86,7 +86,7 @@ impl World {
             restarts_xids: restarts_xids(number),
             is_new,
             since,
-            java_epoch: epoch.filter(|_| !self.has_current_leader(epoch)),
+            java_epoch: epoch.filter(|_| !self.has_zebu_leader(epoch)),
             may_be_local: has_local,
         })?;
         if self.plan.has_keeper {
@@ -199,7 +199,7 @@ impl World {
     /// Records that the unanswered writes of a client's older connections must not take effect from now on (I14).
     fn note_answered(&mut self, number: usize) {
         let epoch = self.source_of(number).epoch;
-        let is_replaced_java = !self.has_current_leader(epoch) && epoch < self.clients[number].newest_epoch;
+        let is_replaced_java = !self.has_zebu_leader(epoch) && epoch < self.clients[number].newest_epoch;
         let client = &mut self.clients[number];
         for data in client.uncertain.drain(..) {
             self.checker

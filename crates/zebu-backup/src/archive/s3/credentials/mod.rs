@@ -2,12 +2,11 @@
 //!
 //! If a renewal of temporary credentials fails, the old credentials are used until they expire.
 
-mod aws_tools;
 mod process;
 mod services;
 mod source;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
 
 use jiff::{SignedDuration, Timestamp};
 use object_store::aws::AwsCredential;
@@ -62,8 +61,12 @@ impl Credentials {
     pub(super) fn at(&self, now: Timestamp) -> Result<Arc<AwsCredential>, Failure> {
         // Read the files each time, because temporary keys are replaced while a backup runs.
         let settings = Settings::read(&self.variables)?;
-        let (source, warning) = choose(&settings, &self.options)?;
-        log_once(warning);
+        let source = choose(&settings, &self.options)?;
+        if let Some(warning) = doubt(&settings, &source) {
+            // A backup has several clients, and each reads the settings for every request.
+            static LOGGED: Once = Once::new();
+            LOGGED.call_once(|| tracing::warn!("{warning}"));
+        }
         if let Source::Keys(keys) = source {
             return Ok(keys);
         }
@@ -102,35 +105,25 @@ impl Credentials {
     }
 }
 
-/// Returns the source, and a warning if the AWS tools would not use it.
-///
-/// zebu's own order comes first, so that an upgrade changes the identity of no backup that works.
-pub(super) fn choose(settings: &Settings<'_>, options: &StoreOptions) -> Result<(Source, Option<String>), Failure> {
-    let finder = Finder { settings, options };
-    let (own, instead) = match (finder.find(), aws_tools::find(&finder)) {
-        (Err(failure), Err(_)) => return Err(failure),
-        (Err(_), Ok(theirs)) => return Ok((theirs, None)),
-        (Ok(own), Ok(theirs)) if own == theirs => return Ok((own, None)),
-        (Ok(own), Ok(theirs)) if own.to_string() == theirs.to_string() => {
-            (own, "take other values from the variables and profiles".to_owned())
-        }
-        (Ok(own), Ok(theirs)) => (own, format!("use {theirs}")),
-        (Ok(own), Err(why)) => (own, format!("not ({why})")),
-    };
-    let warning = format!(
-        "for S3, zebu uses {own}, but the AWS tools would {instead}; correct the settings, so that they name only one source"
-    );
-    Ok((own, Some(warning)))
+/// Returns the first source that the settings name.
+pub(super) fn choose(settings: &Settings<'_>, options: &StoreOptions) -> Result<Source, Failure> {
+    Finder { settings, options }.find()
 }
 
-/// Logs a warning when it changes. A backup has several clients, and each reads the settings for every request.
-fn log_once(warning: Option<String>) {
-    static LAST: Mutex<Option<String>> = Mutex::new(None);
-    let mut last = LAST.lock().unwrap_or_else(PoisonError::into_inner);
-    if let Some(text) = warning.as_ref().filter(|_| *last != warning) {
-        tracing::warn!("{text}");
-    }
-    *last = warning;
+/// Returns a warning if `source` leaves out a role or a program that the settings name, which may be the intended one.
+pub(super) fn doubt(settings: &Settings<'_>, source: &Source) -> Option<String> {
+    let is_set = |name: &&str| settings.value(&[name], &[name]).is_some();
+    let rivals: &[&str] = match source {
+        _ if is_set(&"AWS_ACCESS_KEY_ID") => &[],
+        Source::Keys(_) => &["role_arn", "AWS_WEB_IDENTITY_TOKEN_FILE", "credential_process"],
+        Source::Process(_) => &["role_arn"],
+        Source::WebIdentity { role, .. } if settings.variable("AWS_ROLE_ARN") != Some(&role.arn) => &["AWS_ROLE_ARN"],
+        _ => &[],
+    };
+    let rival = rivals.iter().copied().find(is_set)?;
+    Some(format!(
+        "for S3, zebu uses {source}, and ignores {rival}; correct the settings, so that they name only one source"
+    ))
 }
 
 fn fetch(source: &Source, settings: &Settings<'_>, now: Timestamp) -> Result<Issued, Failure> {

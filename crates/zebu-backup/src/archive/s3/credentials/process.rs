@@ -25,7 +25,7 @@ pub(super) fn run(words: &[String]) -> Result<Issued, Failure> {
     // Both do nothing if the program has ended.
     let _ = child.kill();
     let _ = child.wait();
-    let text = zebu_proto::text::decode(&output?);
+    let text = String::from_utf8(output?).unwrap_or_default();
     match serde_json::from_str::<serde_json::Value>(&text) {
         Ok(json) if json["Version"] == 1 => Grant::from_json(&text),
         _ => Err(Failure::Settings(

@@ -119,7 +119,8 @@ fn ask(connection: &Connection, request: Request<&[u8]>, secrets: &[&str]) -> Re
 
 /// Reads a token anew for each request, because its issuer replaces the file.
 fn read_token(path: &Path) -> Result<String, Failure> {
-    let why = match std::fs::read(path).map(|bytes| zebu_proto::text::decode(&bytes)) {
+    let why = match std::fs::read(path).and_then(|bytes| zebu_proto::text::value(&bytes).map_err(std::io::Error::other))
+    {
         Ok(text) if !text.trim().is_empty() => return Ok(text.trim().to_owned()),
         Ok(_) => "the file is empty".to_owned(),
         Err(error) => error.to_string(),

@@ -18,7 +18,7 @@ const CONTAINER_HOSTS: [&str; 3] = ["169.254.170.2", "169.254.170.23", "[fd00:ec
 /// Longest chain of `source_profile`. A longer one is a circle.
 const PROFILES_MAX: usize = 8;
 /// The keys of a profile, and in capitals the variables. The last is the former name of the session token.
-pub(super) const KEYS: [&str; 4] = [
+const KEYS: [&str; 4] = [
     "aws_access_key_id",
     "aws_secret_access_key",
     "aws_session_token",
@@ -89,7 +89,7 @@ impl Finder<'_> {
         if let Some(source) = self.role_or_keys(name, &profile, 0)? {
             return Ok(source);
         }
-        if let Some(file) = settings.variable("AWS_WEB_IDENTITY_TOKEN_FILE") {
+        if let Some(file) = settings.value(&["AWS_WEB_IDENTITY_TOKEN_FILE"], &["web_identity_token_file"]) {
             let arn = settings.value(&["AWS_ROLE_ARN"], &["role_arn"]);
             let arn = arn.ok_or_else(|| mistake("AWS_WEB_IDENTITY_TOKEN_FILE needs AWS_ROLE_ARN"))?;
             return Ok(Source::WebIdentity {
@@ -104,7 +104,7 @@ impl Finder<'_> {
     }
 
     /// Returns the source for a profile that names none.
-    pub(super) fn of_machine(&self, name: &str) -> Result<Source, Failure> {
+    fn of_machine(&self, name: &str) -> Result<Source, Failure> {
         match self.container()? {
             Some(source) => Ok(source),
             None if self.options.uses_instance_role => self.instance(),
@@ -167,7 +167,7 @@ impl Finder<'_> {
     }
 
     /// Returns the source that a `credential_source` names.
-    pub(super) fn named(&self, kind: &str) -> Result<Option<Source>, Failure> {
+    fn named(&self, kind: &str) -> Result<Option<Source>, Failure> {
         match kind.to_lowercase().as_str() {
             "environment" => self.keys_of_variables(),
             "ecscontainer" => self.container(),
@@ -176,7 +176,7 @@ impl Finder<'_> {
         }
     }
 
-    pub(super) fn role(&self, arn: &str, profile: &Section) -> Role {
+    fn role(&self, arn: &str, profile: &Section) -> Role {
         let session_name = self.settings.variable("AWS_ROLE_SESSION_NAME");
         let session_name = session_name.or_else(|| value(profile, "role_session_name"));
         Role {
@@ -190,7 +190,7 @@ impl Finder<'_> {
     }
 
     /// Returns the profile's program. Refuses a profile that asks for credentials in a way that cannot be followed.
-    pub(super) fn process(&self, name: &str, profile: &Section) -> Result<Option<Source>, Failure> {
+    fn process(&self, name: &str, profile: &Section) -> Result<Option<Source>, Failure> {
         let Some(command) = profile.get("credential_process") else {
             let mut logins = ["sso_session", "sso_start_url", "login_session"].into_iter();
             return match logins.find(|key| profile.contains_key(*key)) {
@@ -253,7 +253,7 @@ impl Finder<'_> {
     }
 }
 
-pub(super) fn keys(values: [Option<&str>; 4], incomplete: impl Fn() -> String) -> Result<Option<Source>, Failure> {
+fn keys(values: [Option<&str>; 4], incomplete: impl Fn() -> String) -> Result<Option<Source>, Failure> {
     match values {
         [None, None, ..] => Ok(None),
         [Some(key_id), Some(secret_key), token, former] => Ok(Some(Source::Keys(Arc::new(AwsCredential {
@@ -268,22 +268,22 @@ pub(super) fn keys(values: [Option<&str>; 4], incomplete: impl Fn() -> String) -
     }
 }
 
-pub(super) fn value<'s>(profile: &'s Section, key: &str) -> Option<&'s str> {
+fn value<'s>(profile: &'s Section, key: &str) -> Option<&'s str> {
     profile.get(key).map(|text| plain(text))
 }
 
-pub(super) fn no_base(name: &str) -> Failure {
+fn no_base(name: &str) -> Failure {
     mistake(format!(
         "role_arn in the profile {name:?} needs exactly one of web_identity_token_file, source_profile and credential_source, and that must have credentials"
     ))
 }
 
-pub(super) fn needs_tool(name: &str, key: &str) -> Failure {
+fn needs_tool(name: &str, key: &str) -> Failure {
     mistake(format!(
         "the profile {name:?} has {key}, which needs a login; use another profile with `credential_process = aws configure export-credentials --profile {name}`"
     ))
 }
 
-pub(super) fn mistake(why: impl Into<String>) -> Failure {
+fn mistake(why: impl Into<String>) -> Failure {
     Failure::Settings(why.into())
 }

@@ -43,7 +43,7 @@ fn key_at(credentials: &Credentials, time: &str) -> Result<String, Failure> {
 /// Names the source that would be asked, without asking it.
 fn source(config: &str, pairs: &[(&str, &str)], options: &StoreOptions) -> Result<String, Failure> {
     let home = Home::new(config);
-    Ok(choose(&Settings::read(&home.variables(pairs))?, options)?.0.to_string())
+    Ok(choose(&Settings::read(&home.variables(pairs))?, options)?.to_string())
 }
 
 #[test]
@@ -250,11 +250,11 @@ fn process_runs_again_only_near_the_expiry_and_its_output_is_never_shown() {
 }
 
 #[test]
-fn source_is_that_of_the_aws_tools_or_comes_with_a_warning() {
+fn first_source_in_the_documented_order_is_used() {
     let rows = include_str!("../../../../testdata/credentials.txt").lines();
     for row in rows.filter(|row| !row.starts_with('#')) {
         let cells = Vec::from_iter(row.split('|').map(str::trim));
-        let [config, shared, pairs, own, of_botocore] = cells[..] else {
+        let [config, shared, pairs, expected] = cells[..] else {
             panic!("{row}")
         };
         let file = |cell: &str| {
@@ -263,21 +263,15 @@ fn source_is_that_of_the_aws_tools_or_comes_with_a_warning() {
         };
         let home = Home::new(&file(config));
         home.write(".aws/credentials", file(shared));
-        home.write("boto", file("[Credentials];KEYS=boto"));
-        home.write("ec2", file("AWSAccessKeyId=ec2;AWSSecretKey=hidden"));
         let variables = home.variables(&Vec::from_iter(
             pairs.split(' ').filter_map(|pair| pair.split_once('=')),
         ));
-        let Ok((source, warning)) = choose(&Settings::read(&variables).unwrap(), &StoreOptions::default()) else {
-            assert_eq!([own, of_botocore], ["refused"; 2], "{row}");
-            continue;
-        };
+        let source = choose(&Settings::read(&variables).unwrap(), &StoreOptions::default());
         assert_eq!(
-            (&*identity(&source), warning.is_some()),
-            (own, own != of_botocore),
+            source.as_ref().map_or("refused".to_owned(), identity),
+            expected,
             "{row}"
         );
-        assert!(!warning.unwrap_or_default().contains("hidden"), "{row}");
     }
 }
 
@@ -292,5 +286,37 @@ fn identity(source: &Source) -> String {
         Source::WebIdentity { .. } => role(),
         Source::Role { base, .. } => format!("{}<{}", role(), identity(base)),
         Source::Container { .. } | Source::Instance { .. } => "machine".to_owned(),
+    }
+}
+
+#[test]
+fn role_or_program_that_is_passed_over_gets_a_warning() {
+    let keys = "aws_access_key_id=a\naws_secret_access_key=hidden";
+    for (profile, pairs, ignored) in [
+        (keys.to_owned(), &[][..], None),
+        (format!("{keys}\nrole_arn=r\nsource_profile=default"), &[], None),
+        (format!("{keys}\nrole_arn=r"), &[], Some("role_arn")),
+        (
+            format!("{keys}\ncredential_process=get"),
+            &[],
+            Some("credential_process"),
+        ),
+        (
+            keys.to_owned(),
+            &[("AWS_WEB_IDENTITY_TOKEN_FILE", "t")],
+            Some("AWS_WEB_IDENTITY_TOKEN_FILE"),
+        ),
+        (
+            "role_arn=r\nweb_identity_token_file=t".to_owned(),
+            &[("AWS_ROLE_ARN", "pod")],
+            Some("AWS_ROLE_ARN"),
+        ),
+    ] {
+        let home = Home::new(&format!("[default]\n{profile}"));
+        let warning = crate::archive::s3::warning(&StoreOptions::default(), &home.variables(pairs));
+        let named = warning
+            .as_deref()
+            .and_then(|text| text.split("ignores ").nth(1)?.split(';').next());
+        assert_eq!(named, ignored, "{profile}");
     }
 }

@@ -16,12 +16,7 @@ const KEYS: [(&str, &str); 2] = [
 ];
 
 fn variables(pairs: &[(&str, &str)]) -> Variables {
-    // Without this variable, a file in `/etc` is read.
-    [("BOTO_CONFIG", "~/.boto")]
-        .iter()
-        .chain(pairs)
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect()
+    pairs.iter().map(|(name, value)| (name.into(), value.into())).collect()
 }
 
 /// A home directory with the files of the AWS tools.

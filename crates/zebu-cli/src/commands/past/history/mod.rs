@@ -24,7 +24,7 @@ use crate::common::path::Chroot;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::ServerOption;
 use crate::common::source::{SourceOptions, failed, local, note, parse_path, path_argument, rfc_3339};
-use crate::common::text::one_line;
+use crate::common::text::{one_line, quoted};
 
 /// Number of bytes of a value that are shown without `--full`.
 const SHOWN_BYTES: usize = 200;
@@ -383,12 +383,4 @@ fn acl(list: &AclList) -> Vec<String> {
         .iter()
         .map(|entry| format!("{}:{}:{}", entry.id.scheme, entry.id.id, letters(entry.perms)))
         .collect()
-}
-
-/// Makes `text` one word of a POSIX shell.
-fn quoted(text: &str) -> String {
-    match text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:".contains(c)) {
-        true => text.into(),
-        false => format!("'{}'", text.replace('\'', r"'\''")),
-    }
 }

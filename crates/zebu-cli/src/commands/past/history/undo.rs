@@ -175,7 +175,7 @@ impl Deletions {
 
     /// Returns when the top node was last deleted, if it was created again and has lost nodes since.
     pub(super) fn time_if_outdated(&self) -> Option<WallMillis> {
-        (self.has_later_deletes).then_some(self.last.as_ref()?.ended)
+        self.has_later_deletes.then_some(self.last.as_ref()?.ended)
     }
 
     /// Returns the moment just before the run that deleted the top node.

@@ -236,7 +236,7 @@ impl Cluster {
             if client.exists(&path, false)?.is_none() {
                 return Ok(false);
             }
-            let text = text::decode(&client.data(&path, false)?.0.unwrap_or_default());
+            let text = String::from_utf8(client.data(&path, false)?.0.unwrap_or_default()).unwrap_or_default();
             let size = text.trim().strip_prefix("CLUSTER_SIZE=");
             let size = size.and_then(|size| size.parse::<i64>().ok()).filter(|size| *size > 0);
             Ok(sid.0 > size.ok_or_else(|| format!("{path} does not contain CLUSTER_SIZE=NUMBER"))?)
@@ -290,8 +290,10 @@ mod tests {
             (1, 0, vec![], vec![], vec![2, 3], false),
             (2, 0, vec![], vec![], vec![], false),
         ] {
-            let state =
-                serde_json::json!({ "mode": "looking", "peers": peers, "zxid": zxid, "draining": false, "clients": 0 });
+            let state = serde_json::json!({
+                "mode": "looking", "peers": peers, "zxid": zxid, "draining": false, "clients": 0, "voters": [], "member_ids": [],
+                "clients_staying": 0, "clients_may_return": false, "clients_lost": 0,
+            });
             let answers = zebu.iter().map(|sid| (Sid(*sid), Answer::Serving(Ids::new())));
             let answers = answers.chain(java.iter().map(|sid| (Sid(*sid), Answer::Java(Ids::new()))));
             assert_eq!(

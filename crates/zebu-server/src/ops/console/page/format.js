@@ -18,7 +18,7 @@ export function bytes(value) {
   return `${unit === 0 || value >= 100 ? Math.round(value) : value.toFixed(1)} ${UNITS[unit]}`;
 }
 
-/** The watches of a client, with their kinds: `5 (3 data, 2 child)`. Earlier releases of zebu tell none. */
+/** The watches of a client, with their kinds: `5 (3 data, 2 child)`. */
 export function watchesOf(client) {
   const kinds = ["data", "child", "persistent", "recursive"].filter((kind) => client[`${kind}Watches`] > 0);
   if (kinds.length === 0) return `${client.watches ?? "–"}`;

@@ -322,6 +322,11 @@ fn action_that_stops_halfway_says_what_was_done() {
     let last = "\"data\":\"/a/n199\",\"acl\":[{\"scheme\":\"";
     let export = file(&paths, OPEN).replace(last, &format!("{last}other"));
     let (_, answer) = trial.call(ALICE, Method::POST, "subtree", &export);
+    assert!(
+        answer["error"].as_str().unwrap().ends_with("Nothing was changed."),
+        "{answer}"
+    );
+    let (_, answer) = trial.call(ALICE, Method::POST, "subtree?merge=true", &export);
     let text = answer["error"].as_str().unwrap();
     assert!(text.contains("/a/n199") && text.contains("is partly written"), "{text}");
     let created = trial.read(ALICE, "children?path=/a").1["total"].as_u64().unwrap() - 1;
