@@ -10,15 +10,20 @@
 #![allow(unsafe_code, reason = "an allocator cannot be written without it")]
 
 use std::alloc::{GlobalAlloc, Layout, System};
+use std::ffi::{c_int, c_long};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use libmimalloc_sys::{mi_collect, mi_option_page_reclaim_on_free, mi_option_set_default};
+use libmimalloc_sys as _;
 use mimalloc::MiMalloc;
 use rlimit::Resource;
 
 #[global_allocator]
 static ALLOCATOR: Allocator = Allocator;
+
+/// `mi_option_page_reclaim_on_free` in `mimalloc.h`, which the crate does not export. The numbers differ between
+/// versions, so `Cargo.toml` names one version of `libmimalloc-sys`.
+const PAGE_RECLAIM_ON_FREE: c_int = 35;
 
 /// Larger blocks can stay resident for good after they are freed. Up to 512 KiB, they share pages of 4 MiB that a single
 /// block keeps alive. Beyond that, their memory is reused for new pages, which may never fill it.
@@ -30,6 +35,11 @@ static IS_TIGHT: AtomicBool = AtomicBool::new(false);
 /// Whether the process was started with huge pages.
 #[cfg(target_os = "linux")]
 static HAD_HUGE_PAGES: AtomicBool = AtomicBool::new(false);
+
+unsafe extern "C" {
+    safe fn mi_collect(force: bool);
+    fn mi_option_set_default(option: c_int, value: c_long);
+}
 
 /// The result of [`prepare`]. It is no `LazyLock`, because a release build would not inline the atomic load in this crate.
 static mut IS_LIMITED: Option<bool> = None;
@@ -74,7 +84,7 @@ fn prepare() -> bool {
     // return the page, so defragmenting the tree would make the process larger.
     //
     // SAFETY: the function takes no pointers, and no other thread exists before the first allocation.
-    unsafe { mi_option_set_default(mi_option_page_reclaim_on_free, -1) };
+    unsafe { mi_option_set_default(PAGE_RECLAIM_ON_FREE, -1) };
     is_limited
 }
 
@@ -92,8 +102,7 @@ pub(crate) fn relieve(is_tight: bool) {
     let is_tight = is_tight && !is_limited();
     IS_TIGHT.store(is_tight, Ordering::Relaxed);
     if is_tight {
-        // SAFETY: the function takes no pointers, and any thread may call it.
-        unsafe { mi_collect(true) };
+        mi_collect(true);
     }
 }
 
@@ -187,5 +196,21 @@ unsafe impl GlobalAlloc for Allocator {
             true => unsafe { System.realloc(block, layout, size) },
             false => unsafe { MiMalloc.realloc(block, layout, size) },
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    unsafe extern "C" {
+        safe fn mi_version() -> std::ffi::c_int;
+    }
+
+    #[test]
+    fn number_of_the_option_was_looked_up_in_this_version() {
+        assert_eq!(
+            mi_version(),
+            30302,
+            "look PAGE_RECLAIM_ON_FREE up in the new mimalloc.h"
+        );
     }
 }
