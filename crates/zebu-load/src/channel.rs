@@ -30,7 +30,7 @@ impl ReadBuffers {
     }
 }
 
-/// A connection to a server. It blocks until [`Channel::register`] is called.
+/// A connection to a server. It blocks until `Channel::register` is called.
 pub struct Channel {
     socket: TcpStream,
     records: Option<Box<Records>>,

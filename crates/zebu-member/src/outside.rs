@@ -66,7 +66,7 @@ pub trait Outside {
     /// If the disk fails.
     fn accept_loss(&mut self, last: Zxid) -> Result<OwnHistory, Stopped>;
 
-    /// Removes from the disk what [`zebu_zab::Past`] says.
+    /// Removes from the disk what `Past` in `zebu-zab` says.
     ///
     /// # Errors
     /// If the disk fails.

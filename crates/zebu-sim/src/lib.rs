@@ -1,6 +1,6 @@
 //! Simulates whole ensembles on a virtual clock, network and disk. Each run is determined by a seed.
 //!
-//! [`run`] starts an ensemble and injects faults for a while:
+//! `run` starts an ensemble and injects faults for a while:
 //!
 //! * Servers: pauses, clock jumps, and crashes that lose unsynced data or interrupt a disk operation.
 //! * Disks: failed, slow and hanging syncs, slow reads, low or exhausted space, wiped data, and damaged files.
@@ -30,7 +30,7 @@
 //! * I13: writes are accepted if and only if the disks of a quorum have room. A server that is low on disk space leads only
 //!   if there is no such quorum.
 //! * I14: once a client has had any answer on a new connection, no write on an older one takes effect.
-//! * I15: a quorum of healthy voters accepts writes while the other voters are half broken ([`Impairment`]).
+//! * I15: a quorum of healthy voters accepts writes while the other voters are half broken (`Impairment`).
 //! * I16: a held connection receives nothing that is uncommitted. It is closed in time, and if its session has moved or
 //!   ended.
 //! * I17: I14 holds without the exception for Java leaders once the client has synced or written.

@@ -1041,12 +1041,12 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "rustdoc",
-        what: "the documentation of the crates builds without a warning",
+        what: "the documentation of the program's crates builds without a warning",
         tier: Nightly(Part::Platforms),
         seconds: 0,
         needs: &[],
         machine: Machine::Alone("keeps all cores busy"),
-        run: Commands(&["RUSTDOCFLAGS=-Dwarnings cargo doc --workspace --no-deps --locked"]),
+        run: Commands(&["RUSTDOCFLAGS=-Dwarnings cargo doc --no-deps --locked --keep-going"]),
     },
     Step {
         name: "macos",

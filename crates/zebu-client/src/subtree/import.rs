@@ -1,4 +1,4 @@
-//! Reads an [export](super::export) piece by piece, so that a wrong or huge file is refused before it fills the memory.
+//! Reads an [`export`] piece by piece, so that a wrong or huge file is refused before it fills the memory.
 
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 

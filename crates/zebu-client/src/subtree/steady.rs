@@ -101,7 +101,7 @@ impl FirstLook {
         &self.znodes
     }
 
-    /// Takes the second look at all znodes, and then does what [`FirstLook::settle`] does.
+    /// Takes the second look at all znodes, and checks the parents whose children have changed.
     ///
     /// # Errors
     /// [`SubtreeError::Unsteady`] if the subtree may never have been as it was read.

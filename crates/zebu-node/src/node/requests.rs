@@ -434,7 +434,7 @@ impl<C: Connection> Node<C> {
     }
 
     /// Handles a closed connection. Drops the connection's queued requests, and returns their count and total length.
-    /// Writes that this server has already turned into transactions still take effect, and [`Outputs::abandoned`] is
+    /// Writes that this server has already turned into transactions still take effect, and `Outputs::abandoned` is
     /// called as each one is applied. The caller must remove the connection's watches.
     pub fn disconnected(&mut self, conn: ConnId) -> Abandoned {
         let mut abandoned = Abandoned::default();

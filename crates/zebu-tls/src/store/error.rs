@@ -34,7 +34,7 @@ pub enum Problem {
     /// The file is empty.
     #[error("the file is empty")]
     Empty,
-    /// The file is larger than [`super::FILE_BYTES_MAX`].
+    /// The file is larger than `FILE_BYTES_MAX`.
     #[error("the file is larger than 16 MiB, so it is not a key store")]
     TooLarge,
     /// The password file is not text.

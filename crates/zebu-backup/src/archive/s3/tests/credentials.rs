@@ -313,7 +313,7 @@ fn role_or_program_that_is_passed_over_gets_a_warning() {
         ),
     ] {
         let home = Home::new(&format!("[default]\n{profile}"));
-        let warning = crate::archive::s3::warning(&StoreOptions::default(), &home.variables(pairs));
+        let warning = warning(&StoreOptions::default(), &home.variables(pairs));
         let named = warning
             .as_deref()
             .and_then(|text| text.split("ignores ").nth(1)?.split(';').next());
