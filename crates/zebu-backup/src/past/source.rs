@@ -230,6 +230,13 @@ impl Source {
             Kind::Backup(archive) => archive,
         };
         let (parts, mut end) = (archive.parts(), 0);
+        if let Some(last) = parts.last().filter(|last| last.until_ms < query.times.start().0) {
+            let why = format!(
+                "the backup ends before that time, at zxid {}; is it still running?",
+                last.last.zxid
+            );
+            history.warn(Warning::Part(why))?;
+        }
         let is_near = |times: RangeInclusive<i64>| {
             times.end().saturating_add(CLOCK_ERROR_MS_MAX) >= query.times.start().0
                 && times.start().saturating_sub(CLOCK_ERROR_MS_MAX) <= query.times.end().0

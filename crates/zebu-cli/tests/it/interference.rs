@@ -648,7 +648,12 @@ fn finished_move_keeps_the_value_of_a_node_that_a_client_has_created_again() {
 fn copy_names_a_target_that_would_vanish_if_it_is_a_container() {
     let (_server, terminal) = start();
     terminal.ok("zebu put /p/a 1 && zebu rm /p/a && zebu shell create -c /q");
-    terminal.says("zebu shell cp -keep /p /q", 0, "those that are containers: /q");
+    terminal.says("zebu shell cp -keep /p /q", 0, "so that takes --counters raise");
+    terminal.says(
+        "zebu shell cp -keep --counters raise /p /q",
+        0,
+        "those that are containers: /q",
+    );
     terminal.ok("zebu put /p precious && zebu shell create -c /r own");
     terminal.says("zebu shell cp -keep /p /r", 0, "so that takes --counters raise");
     terminal.says(

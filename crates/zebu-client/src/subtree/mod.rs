@@ -166,9 +166,9 @@ pub enum SubtreeError {
     /// A move would take a node from its session, or would have to write to such a node.
     #[error("{0} is ephemeral, and belongs to its session")]
     Ephemeral(String),
-    /// The server would delete the only copy of a moved node.
+    /// The server would delete an existing node of the target some day, and the value with it.
     #[error(
-        "{0} is a container or a TTL znode, unlike its source, so the moved data would expire; nothing was changed. Choose another target, or rename that znode first"
+        "{0} is a container or a TTL znode, unlike its source, so the value would expire there; choose another target, or rename that znode first"
     )]
     Expires(String),
     /// One of source and target contains the other.

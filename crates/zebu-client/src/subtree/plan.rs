@@ -121,8 +121,8 @@ pub(super) struct Item {
     is_lost: bool,
     /// Whether the node exists with data that is not empty, and may not be that of the source.
     pub(super) has_own_data: bool,
-    /// The node's kind on the server, if the server shows it and it is not that of the source.
-    pub(super) other_kind: Option<Owner>,
+    /// The node's kind on the server, if the server shows it.
+    pub(super) shown_kind: Option<Owner>,
     /// Whether the server hides password hashes in the node's ACL.
     is_masked: bool,
     /// Whether the node was missing after a create without an answer.
@@ -343,10 +343,31 @@ impl Plan {
 
     /// Returns the existing nodes that have another kind than in the source. No write changes the kind of a znode.
     pub fn of_other_kind(&self) -> impl Iterator<Item = &str> {
-        let items = self.items[self.ancestors..].iter();
-        items
-            .filter(|item| item.other_kind.is_some() && item.action != Action::Ephemeral)
+        self.items_of_other_kind().map(|item| item.node.path.as_str())
+    }
+
+    /// Returns those of them that the server will delete some day, together with the value of the source.
+    pub fn expiring(&self) -> impl Iterator<Item = &str> {
+        let has_value = |item: &Item| item.node.data.as_ref().is_some_and(|data| !data.is_empty());
+        self.items_of_other_kind()
+            .filter(move |item| item.shown_kind != Some(Owner::None) && has_value(item))
             .map(|item| item.node.path.as_str())
+    }
+
+    fn items_of_other_kind(&self) -> impl Iterator<Item = &Item> {
+        let differs = |item: &&Item| item.shown_kind.is_some_and(|kind| kind != item.node.owner);
+        let items = self.items[self.ancestors..].iter();
+        items.filter(|item| item.action != Action::Ephemeral).filter(differs)
+    }
+
+    /// Fails for the first node that is [`expiring`](Plan::expiring).
+    ///
+    /// # Errors
+    /// [`SubtreeError::Expires`].
+    pub fn check_lasting(&self) -> Result<(), SubtreeError> {
+        self.expiring()
+            .next()
+            .map_or(Ok(()), |path| Err(SubtreeError::Expires(path.to_owned())))
     }
 
     /// Returns the nodes whose ACLs count as equal, although their password hashes could not be compared.
@@ -438,9 +459,7 @@ impl Plan {
         }
         item.may_be_lent = shown.is_some_and(|shown| access::may_have_loan(shown, &item.node.acl));
         item.is_masked = shown.is_some_and(|shown| shown.iter().any(acl::is_masked));
-        item.other_kind = found
-            .and_then(|found| found.kind)
-            .filter(|kind| *kind != item.node.owner);
+        item.shown_kind = found.and_then(|found| found.kind);
         item.has_own_data = found.is_some_and(|found| found.has_own_data(&item.node));
         let hides_data = item.has_own_data && item.action == Action::Update { data: true, acl: true };
         item.interim_acl = hides_data
@@ -481,7 +500,7 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
         may_be_lent: false,
         is_lost: false,
         has_own_data: false,
-        other_kind: None,
+        shown_kind: None,
         is_masked: false,
         is_repeated: false,
         is_unverified: false,

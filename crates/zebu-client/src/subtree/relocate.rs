@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use zebu_proto::client::MultiOp;
-use zebu_proto::{ErrorCode, Owner, Perms, path};
+use zebu_proto::{ErrorCode, Perms, path};
 
 use super::apply::{Step, Written};
 use super::guard::{Fate, Guard, Original, PIN_ADVICE, Stop, is_kept_pin};
@@ -103,6 +103,7 @@ pub fn relocate<E: From<SubtreeError>>(
         let mut plan = Plan::new(client, Subtree::new(nodes), existing, &|_| {})?;
         review(&mut plan)?;
         check_complete(&plan.items[plan.ancestors..])?;
+        plan.check_lasting()?;
         if existing == Existing::Keep {
             check_numbered_once(&plan.items[plan.ancestors..], &originals)?;
         }
@@ -131,30 +132,20 @@ fn go_on(is_stopped: &dyn Fn() -> bool) -> Result<(), SubtreeError> {
     }
 }
 
-/// Fails if a node does not arrive at the target, or its value would expire there in another way than in the source.
+/// Fails if a node does not arrive at the target.
 fn check_complete(items: &[Item]) -> Result<(), SubtreeError> {
-    items.iter().try_for_each(
-        |Item {
-             node,
-             action,
-             other_kind,
-             ..
-         }| match action {
-            _ if other_kind.is_some_and(|kind| kind != Owner::None) && node.data.iter().flatten().next().is_some() => {
-                Err(SubtreeError::Expires(node.path.clone()))
-            }
-            Action::Kept => Err(SubtreeError::Write(
-                node.path.clone(),
-                ClientError::Refused(ErrorCode::NodeExists),
-            )),
-            Action::Unreadable => Err(SubtreeError::Read(
-                node.path.clone(),
-                ClientError::Refused(ErrorCode::NoAuth),
-            )),
-            Action::Ephemeral => Err(SubtreeError::Ephemeral(node.path.clone())),
-            Action::Create | Action::Update { .. } | Action::Same => Ok(()),
-        },
-    )
+    items.iter().try_for_each(|Item { node, action, .. }| match action {
+        Action::Kept => Err(SubtreeError::Write(
+            node.path.clone(),
+            ClientError::Refused(ErrorCode::NodeExists),
+        )),
+        Action::Unreadable => Err(SubtreeError::Read(
+            node.path.clone(),
+            ClientError::Refused(ErrorCode::NoAuth),
+        )),
+        Action::Ephemeral => Err(SubtreeError::Ephemeral(node.path.clone())),
+        Action::Create | Action::Update { .. } | Action::Same => Ok(()),
+    })
 }
 
 /// Fails if a sequential leaf is younger than its equal in the target. It cannot be the original of that node: a client

@@ -177,11 +177,12 @@ impl Plan {
         }
     }
 
-    /// Leaves the counter of each existing node that has never had a child, gets none, and will have the only copy of its
-    /// data. If such a node is a container, the server would remove it after the rise. `may_be_container` is asked about
-    /// nodes that are kept.
+    /// Leaves the counter of each existing node that has never had a child, gets none, and is known to be a container or
+    /// will have the only copy of its data. The server would remove a container after the rise. `may_be_container` is asked
+    /// about nodes that are kept.
     pub fn spare_possible_containers(&mut self, is_move: bool, may_be_container: &dyn Fn(&Node) -> bool) {
         let is_only_copy = |item: &&mut Item| match item.action {
+            _ if item.shown_kind == Some(Owner::Container) => true,
             Action::Kept | Action::Unreadable => item.has_own_data && may_be_container(&item.node),
             Action::Update { .. } | Action::Same => {
                 is_move && item.node.data.as_ref().is_some_and(|data| !data.is_empty())

@@ -210,9 +210,9 @@ impl TransferError {
             Self::Subtree(SubtreeError::Ephemeral(path)) if path.contains(PROOF) => {
                 "nothing was changed; this znode is of another mv or find -delete. If that was killed, the znode goes when its session expires: try again then"
             }
-            Self::Subtree(SubtreeError::Stopped | SubtreeError::Write(..) | SubtreeError::Ephemeral(_)) => {
-                "nothing was changed"
-            }
+            Self::Subtree(
+                SubtreeError::Stopped | SubtreeError::Write(..) | SubtreeError::Ephemeral(_) | SubtreeError::Expires(_),
+            ) => "nothing was changed",
             Self::Subtree(SubtreeError::Twins(..)) => {
                 "nothing was changed; unless it is a mere copy, mv the first one to another name; otherwise delete it. Then repeat the command"
             }

@@ -25,8 +25,7 @@ use crate::common::path::{Chroot, NodePath};
 use crate::common::rises::{self, Counters};
 use crate::common::source::note;
 
-const KINDS_UNSEEN: &str =
-    "the kinds of znodes cannot be seen on this server, so containers and TTL znodes become ordinary ones";
+const KINDS_UNSEEN: &str = "the kinds of znodes cannot be seen on this server, so new znodes are ordinary ones, and existing ones keep their kind";
 
 /// What an export has found.
 struct Exported {
@@ -243,6 +242,9 @@ impl Job<'_> {
         let is_strict = self.transfer.existing != Some(Existing::Keep) || is_move;
         if let Some(path) = plan.blocked().next().filter(|_| is_strict || writes_nothing) {
             return Err(SubtreeError::Ephemeral(path.to_owned()).into());
+        }
+        if is_strict {
+            plan.check_lasting()?;
         }
         let kept = plan.changes().find(|change| change.action == Action::Kept);
         if let (Route::Move(..), Some(change)) = (&self.transfer.route, kept) {

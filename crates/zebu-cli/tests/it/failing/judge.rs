@@ -84,7 +84,7 @@ impl Case {
         let excuses = [
             SPARED_ADVICE,
             "Restore them too with --overwrite",
-            "the moved data would expire",
+            "would expire",
             "is ephemeral",
             "are ephemeral",
             "not empty",

@@ -99,14 +99,27 @@ fn input_that_does_not_fit_is_refused() {
 }
 
 #[test]
-fn move_onto_a_znode_that_expires_is_refused() {
+fn value_is_not_put_into_a_znode_that_expires() {
     let (_server, terminal) = start_tidy();
     terminal.ok("zebu put /only copy && zebu shell create -t 86400000 /lease copy");
     for option in ["-overwrite", "-keep"] {
         terminal.says(&format!("zebu shell mv {option} /only /lease"), 1, "would expire");
     }
     assert_eq!(terminal.ok("zebu get /only"), "copy");
-    terminal.says("zebu shell cp -overwrite /only /lease", 0, "keep their kind");
+    terminal.says("zebu shell cp -overwrite /only /lease", 1, "would expire");
+    terminal.says("zebu shell export /only | zebu shell import /lease", 1, "would expire");
+    terminal.says("zebu shell cp -keep /only /lease", 0, "keep their kind");
+}
+
+#[test]
+fn raised_counter_deletes_no_existing_container() {
+    let (_server, terminal) = start_tidy();
+    terminal.ok("zebu put /queue/a 1 && zebu rm /queue/a && zebu shell create -c /box");
+    for option in ["-overwrite", "-keep"] {
+        terminal.ok(&format!("zebu shell cp {option} /queue /box"));
+    }
+    wait_for_tidying(&terminal);
+    terminal.ok("zebu get /box");
 }
 
 #[test]

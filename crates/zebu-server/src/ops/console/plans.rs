@@ -94,7 +94,7 @@ impl Writing {
         let is_kept = |change: &Change<'_>| matches!(change.action, Action::Kept | Action::Unreadable);
         let text = match (plan.changes().find(is_kept), plan.blocked().next()) {
             _ if self.merges => return Ok(()),
-            (None, None) => return Ok(()),
+            (None, None) => return Ok(plan.check_lasting()?),
             (Some(kept), _) => format!("{} exists, and may differ from its source.", kept.path),
             (None, Some(path)) => format!("{path} is ephemeral in the target, so it cannot be overwritten."),
         };

@@ -141,6 +141,7 @@ impl From<SubtreeError> for Refusal {
             }
             SubtreeError::Ephemeral(_) => ErrorCode::NoChildrenForEphemerals.into(),
             SubtreeError::Session(cause) | SubtreeError::Read(_, cause) | SubtreeError::Write(_, cause) => cause.into(),
+            SubtreeError::Expires(_) => ErrorCode::NodeExists.into(),
             SubtreeError::Masked(_) => ErrorCode::NoAuth.into(),
             SubtreeError::Unsteady(_) => {
                 let advice = "The result could mix values that never existed together. Stop the writers, or export from a backup with zebu shell --from, or accept a mixed state.";

@@ -179,6 +179,7 @@ impl Transfer {
         plans::bound(client, plan)?;
         plan.spare_possible_containers(true, &|_| true);
         self.review(plan)?;
+        plan.check_lasting()?;
         plan.changes().try_for_each(|Change { path, action, .. }| {
             let why = match action {
                 Action::Kept => "has another value or ACL than its source",

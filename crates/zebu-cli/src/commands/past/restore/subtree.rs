@@ -197,6 +197,11 @@ impl Restore {
                 "are ephemeral now, or lie below such a znode",
                 "Stop the owners",
             ),
+            (
+                plan.expiring().collect(),
+                "are containers or TTL znodes now, so their values would expire",
+                "Rename them with mv in zebu shell",
+            ),
         ];
         let (paths, state, remedy) = kinds.into_iter().find(|(paths, ..)| !paths.is_empty())?;
         let named = first_few(paths.iter().map(|path| one_line(path)), paths.len());
