@@ -106,8 +106,10 @@ pub const FAST_START: [&str; 4] = [
 ];
 
 /// System properties for servers and clients. Java ZooKeeper decodes `digest` passwords with the JVM's default charset,
-/// so the charset is pinned to UTF-8, the default on modern systems.
-const PROPERTIES: [&str; 3] = [
+/// so the charset is pinned to UTF-8, the default on modern systems. Debian's snappy-java needs a native library in a folder
+/// that only Debian's own JVM searches by itself.
+const PROPERTIES: [&str; 4] = [
+    "-Djava.library.path=/usr/lib/x86_64-linux-gnu/jni:/usr/lib/aarch64-linux-gnu/jni",
     "-Dfile.encoding=UTF-8",
     "-Djava.awt.headless=true",
     "-Dorg.slf4j.simpleLogger.showDateTime=true",
@@ -149,13 +151,6 @@ pub fn command(workspace: &Workspace, version: JavaVersion, options: &JavaOption
         command.args(version.archive_flag(workspace));
     }
     command.args(PROPERTIES);
-    if version == JavaVersion::Debian38 {
-        // Only Debian's own JVM looks there by itself, and Debian's snappy-java does not bring its native library.
-        command.arg(format!(
-            "-Djava.library.path=/usr/lib/{}-linux-gnu/jni",
-            std::env::consts::ARCH
-        ));
-    }
     for (name, value) in &options.properties {
         command.arg(format!("-D{name}={value}"));
     }

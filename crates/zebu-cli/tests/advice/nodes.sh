@@ -157,7 +157,7 @@ test_kept_znode_keeps_an_acl_entry_that_looks_like_a_loan() {
   zebu shell <<<$'mv /a /b\ncreate /a 2 world:anyone:r,ip:127.0.0.1:cdwa'
   acl=$(zebu shell getAcl /a)
   advises 'If an unfinished run has created them' zebu shell cp -keep /b /a
-  advises 'If an unfinished run has created them' zebu restore --from backup --path /a
+  advises 'If an unfinished run has created them' zebu restore --from backup --path /a --keep
   prints "$acl" zebu shell getAcl /a
 }
 
@@ -349,7 +349,7 @@ test_restore_spares_a_container_that_has_taken_the_place_of_a_queue() {
   advises 'pZxid = (0x[0-9a-f]+)' zebu shell stat /box
   zebu rm /box
   zebu shell create -c /box precious
-  advises 'so that takes --counters raise' zebu restore --from data --zxid "${BASH_REMATCH[1]}" --path /box
+  advises 'so that takes --counters raise' zebu restore --from data --zxid "${BASH_REMATCH[1]}" --path /box --keep
   advises $'cversion = 0\n' zebu shell stat /box
 }
 
@@ -368,7 +368,7 @@ test_ttl_node_is_recognized_in_a_later_snapshot() {
   advises 'zxid (0x[0-9a-f]+)' zebu shell --from backup ls /
   zebu shell <<<$'delete /kept\ncreate -t 86400000 /kept'
   zebu backup save --config zoo.cfg --to backup
-  advises 'created again as TTL znodes' zebu restore --from backup --zxid "${BASH_REMATCH[1]}" --path /kept --overwrite
+  advises 'created again as TTL znodes' zebu restore --from backup --zxid "${BASH_REMATCH[1]}" --path /kept --keep
 }
 
 test_node_that_came_back_as_a_container_or_ttl_node_becomes_persistent_again() {
@@ -378,12 +378,13 @@ test_node_that_came_back_as_a_container_or_ttl_node_becomes_persistent_again() {
   local zxid=${BASH_REMATCH[1]}
   zebu rm /job
   zebu shell create -t 86400000 /job
-  advises 'created again as TTL znodes.* docs/history.md' zebu restore --from data --zxid "$zxid" --path /job --overwrite
+  advises 'created again as TTL znodes.* docs/history.md' zebu restore --from data --zxid "$zxid" --path /job --keep
   zebu rm /job
   zebu shell create -c /job
-  advises 'created again as containers.* docs/history.md' zebu restore --from data --zxid "$zxid" --path /job --overwrite
+  advises 'created again as containers.* docs/history.md' zebu restore --from data --zxid "$zxid" --path /job --keep
+  advises 'would expire: /job.*Rename them with mv' zebu restore --from data --zxid "$zxid" --path /job --overwrite
   zebu shell mv /job /job-aside
-  zebu shell mv /job-aside /job
+  zebu restore --from data --zxid "$zxid" --path /job
   advises $'create  /job  .settings.\n' zebu history --from data /job
   prints settings zebu get /job
 }
@@ -443,9 +444,9 @@ test_repeated_deletion_is_undone_with_all_commands_of_the_history() {
   prints $'a\nb\nc' zebu ls /app
 }
 
-test_lock_makes_no_container_of_its_chroot() {
+test_lock_makes_no_container() {
   begin
   zebu lock -s "$ZEBU_SERVER/app" /lock -- true
-  advises $'create  /app  \'\'\n.*create  /app/lock  .. .container' zebu history --from data /app
+  advises $'create  /app  \'\'\n.*create  /app/lock  \'\'\n' zebu history --from data /app
   advises 'needs --jaas' zebu get --jaas-section Admin /app
 }
