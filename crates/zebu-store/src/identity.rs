@@ -13,8 +13,8 @@
 //! damaged. The last line is the Adler-32 of the lines before it, because one wrong digit would lock the member out.
 //!
 //! Java ignores the file, so it can replace the history and leave the file behind. To
-//! notice that, a member ends `currentEpoch` with a line break. All servers read such a file, and the others write it
-//! without one whenever they synchronize with a leader. An identity without the line break becomes tentative.
+//! notice that, a member ends `currentEpoch` with a line break. All servers read such a file, and Java writes it
+//! without one whenever it synchronizes with a leader. An identity without the line break becomes tentative.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};

@@ -199,7 +199,7 @@ fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<(Ids, bool)> {
             Some((ids.into_iter().map(Sid).collect(), is_serving))
         }
         Err(CallError::Silent(_)) => None,
-        // Java tells only in a session.
+        // A Java server has no control requests, so its list of members is read through a session.
         Err(_) => Some((ids_of(&list_by_session(ask, server)?), true)),
     }
 }
