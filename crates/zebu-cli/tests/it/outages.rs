@@ -96,9 +96,9 @@ fn wipe(members: &mut Members, index: usize) {
 }
 
 fn first_problem(members: &Members, with: &str) -> String {
-    let document = members.until_status(&members.all(), |it| {
-        problems(it).first().is_some_and(|it| it.contains(with))
-    });
+    // Like an operator, the test asks again while `status` says so.
+    let is_final = |problem: &str| problem.contains(with) && !problem.contains("ask again in some seconds");
+    let document = members.until_status(&members.all(), |it| problems(it).first().is_some_and(|it| is_final(it)));
     problems(&document)[0].to_owned()
 }
 
