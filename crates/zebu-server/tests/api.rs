@@ -1,4 +1,4 @@
-//! The public API of release 35b9dd31, as a program that uses all of it.
+//! The public API of release 0.1.0 (commit 5e57e973), as a program that uses all of it.
 //!
 //! The compiler makes most checks: this file stops compiling if an item is removed or changes its type. Add the items of
 //! each new release, and remove nothing.
@@ -68,7 +68,8 @@ fn structs_keep_their_fields() {
     open_struct! { Admin:
         enabled: bool, address: String, port: u16, command_url: String, idle_timeout_ms: u32, port_unification: bool,
         force_https: bool, need_client_auth: bool, rate_limit_interval: u32, snapshot_enabled: bool,
-        restore_enabled: bool
+        restore_enabled: bool, console_nodes: Option<ConsoleNodes>, console_history: Option<ConsoleHistory>,
+        console_host_names: Vec<String>
     }
     open_struct! { Explanation:
         settings: Vec<ExplainedSetting>, notices: Vec<Notice>, defaults_of_java: Vec<String>, errors: Vec<ConfigError>,
@@ -89,7 +90,9 @@ fn structs_keep_their_fields() {
         format: LogFormat, level: Option<LevelFilter>
     }
     open_struct! { Spans:
-        endpoint: Option<String>, sample_rate: u32
+        endpoint: Option<String>, sample_rate: u32, is_disabled: bool, resource: BTreeMap<String, String>,
+        headers: Vec<(String, Secret)>, uses_gzip: bool, timeout_ms: u32, delay_ms: u32, queue_max: usize,
+        batch_max: usize
     }
     open_struct! { Audit:
         enabled: bool, file: Option<PathBuf>
@@ -138,7 +141,7 @@ fn structs_keep_their_fields() {
         digest_enabled: bool, digest_algorithm: DigestAlgorithm, super_digest: Option<SuperDigest>,
         super_users: Vec<String>, x509_scheme: bool, x509_super_user: Option<String>, skip_acl: bool,
         enforced_schemes: Option<Vec<String>>, ensemble_names: Option<Vec<String>>, allow_sasl_failed_clients: bool,
-        trusts_forwarded_for: bool
+        trusts_forwarded_for: bool, trusts_local_operators: bool, checks_passwords: bool
     }
     open_struct! { Ensemble:
         membership: QuorumConfig, listed: QuorumConfig, last_seen: Option<QuorumConfig>,
@@ -149,7 +152,7 @@ fn structs_keep_their_fields() {
         multi_address: bool, leader_serves: bool, epoch_wait_ms_max: Option<u32>, snapshot_syncs_max: u32,
         diff_syncs_max: u32, commit_log_count: u32, snapshot_size_factor: f64, observer_reconnect_delay_ms: u64,
         observer_election_delay_ms: u64, connections: PeerConnections, tls: QuorumTls, sasl: QuorumSasl,
-        notifications: Notifications
+        notifications: Notifications, initial_zxid: u32
     }
     open_struct! { PeerConnections:
         connect_timeout_ms: u32, initial_message_timeout_ms: Option<NonZeroU32>,
@@ -162,11 +165,13 @@ fn structs_keep_their_fields() {
         port_unification: bool, settings: TlsSettings, handshakes_max: Option<NonZeroU32>
     }
     open_struct! { QuorumTls:
-        enabled: bool, port_unification: bool, settings: TlsSettings, detection_timeout_ms: u32
+        enabled: bool, port_unification: bool, settings: TlsSettings, detection_timeout_ms: u32,
+        allows_reverse_lookup: bool
     }
     open_struct! { Sasl:
         jaas_file: Option<PathBuf>, properties: BTreeMap<String, Secret>, section: String, acl_scheme: bool,
-        super_password: Option<Secret>, any_user_id: Option<String>, digest_md5: bool, kerberos: Kerberos
+        super_password: Option<Secret>, any_user_id: Option<String>, digest_md5: bool, kerberos: Kerberos,
+        protects_root: bool
     }
     open_struct! { Kerberos:
         config_file: Option<PathBuf>, default_realm: Option<String>, kdcs: Vec<String>, requires_config_file: bool,
@@ -183,7 +188,9 @@ fn structs_keep_their_fields() {
         request_throttle: RequestThrottle, connection_throttle: ConnectionThrottle, storage: Storage, purge: Purge,
         znodes: Znodes, auth: Auth, sasl: Sasl, four_letter_words: FourLetterWords, metrics: Metrics,
         read_only_mode: bool, log: Log, slow_request_ms: Option<NonZeroU64>, spans: Spans, audit: Audit,
-        disk_reserve_bytes: Option<u64>, ensemble: Ensemble, admin: Admin
+        disk_reserve_bytes: Option<u64>, ensemble: Ensemble, admin: Admin, lacks_my_id: bool, keeper_enabled: bool,
+        keeper_availability_zone: Option<String>, memory_limit_bytes: Option<u64>, hold_clients_ms: Option<u64>,
+        linearizable_reads: bool, silence_limit_ms: Option<u64>, set_aside_data: Option<String>
     }
 }
 
@@ -234,7 +241,15 @@ fn enums_keep_their_variants() {
         DirectoryOfJava { key: &'static str, path: PathBuf }, OtherNameOnJava { key: &'static str },
         NoSuchWord { word: String }, Latin1, ByteOrderMark, Utf16, NoKey, RoleDiffers { used: &'static str },
         KeptList { is_in_force: bool }, ClientPortMoved { key: &'static str, used: String }, NoClientPort,
-        Voters { count: usize, why: &'static str }
+        Voters { count: usize, why: &'static str }, Misplaced { key: String, working: String },
+        UnreadVariable { name: String }, SharedWildcard, Unmet { key: String, why: &'static str }, OddSpace,
+        PortTaken { port: u16, by: String }
+    }
+    all_variants! { ConsoleNodes:
+        All, Known, Local, Off
+    }
+    all_variants! { ConsoleHistory:
+        Superuser, Local, Readers
     }
     all_variants! { LogFormat:
         Text, Json
@@ -323,11 +338,17 @@ fn functions_keep_their_signatures() {
     let _: fn(Config) -> Result<Server, StartError> = Server::start;
     let _: fn(&Server) -> SocketAddr = Server::client_address;
     let _: fn(&Server) -> Option<SocketAddr> = Server::secure_client_address;
+    let _: fn(&Server) -> String = Server::status;
     let _: fn(&Server) = Server::request_stop;
     let _: fn(&Server) = Server::log_report;
     let _: fn(&Server) -> Result<(), Fatal> = Server::wait;
     let _: fn(Server) = Server::stop;
     let _: fn(Option<&Path>, &SystemProperties) -> Result<(Config, Vec<Notice>), ConfigError> = Config::load;
+    let _: fn(&Path, &SystemProperties) -> Result<Config, ConfigError> = Config::load_for_backup;
+    let _: fn(&Config) -> io::Result<()> = Config::write_my_id;
+    let _: fn(&ConfigError) -> bool = ConfigError::may_pass;
+    let _: fn(&str) -> Option<String> = Kerberos::canonical_host;
+    let _: fn(&str) -> Option<String> = SystemProperties::of_every_jvm;
     let _: fn() -> Config = Config::java_defaults;
     let _: fn(&Path) -> Config = Config::for_test;
     let _: fn(&Config) -> bool = Config::is_distributed;

@@ -15,17 +15,13 @@ static ENCODING: LazyLock<Option<&Encoding>> = LazyLock::new(|| {
     encoding_of(&names.find(|name| !name.is_empty())?)
 });
 
-/// Text whose characters cannot be known. The field is the name of the locale's encoding.
+/// Text that does not fit the locale. The field is the name of the locale's encoding.
 #[derive(Debug, PartialEq, Eq, Error)]
-pub(crate) enum Unreadable {
-    #[error(
-        "the text is valid in the locale's encoding, {0}, and as other characters in UTF-8; set LC_ALL=C.UTF-8, and \
-         convert the text with iconv or type it in a terminal with UTF-8"
-    )]
-    Ambiguous(&'static str),
-    #[error("the text is neither in the locale's encoding, {0}, nor in UTF-8; binary data can come from a file")]
-    Invalid(&'static str),
-}
+#[error(
+    "the text is not in the locale's encoding, {0}, or reads as other characters in UTF-8; for UTF-8, set \
+     LC_ALL=C.UTF-8; binary data can come from a file"
+)]
+pub(crate) struct Unreadable(&'static str);
 
 /// Returns the encoding in a name such as `zh_CN.GBK` or `de_DE.ISO-8859-15@euro`.
 fn encoding_of(locale: &str) -> Option<&'static Encoding> {
@@ -66,18 +62,13 @@ pub(crate) fn typed_text(argument: &OsStr) -> Result<String, String> {
 }
 
 fn convert<'a>(bytes: &'a [u8], encoding: &'static Encoding) -> Result<Cow<'a, [u8]>, Unreadable> {
-    let decoded = encoding.decode_without_bom_handling_and_without_replacement(bytes);
-    match (str::from_utf8(bytes), decoded) {
-        // Real text in an encoding such as ISO 8859-1 is hardly ever valid UTF-8.
-        (Ok(_), Some(_)) if encoding.is_single_byte() => Ok(bytes.into()),
-        (Ok(_), None) => Ok(bytes.into()),
-        // Short words in GBK often are, but hardly ever with three bytes for a character, as Chinese has in UTF-8.
-        (Ok(text), Some(_)) if text.chars().any(|character| character.len_utf8() > 2) => {
-            Err(Unreadable::Ambiguous(encoding.name()))
-        }
-        (_, Some(text)) => Ok(text.into_owned().into_bytes().into()),
-        (Err(_), None) => Err(Unreadable::Invalid(encoding.name())),
-    }
+    // UTF-8 often decodes without an error, and would be stored as other characters. Short words in GBK can be valid UTF-8
+    // too, but hardly ever with three bytes for a character.
+    let bytes_max = if encoding.is_single_byte() { 1 } else { 2 };
+    let is_utf8 = str::from_utf8(bytes).is_ok_and(|text| text.chars().any(|it| it.len_utf8() > bytes_max));
+    let text = encoding.decode_without_bom_handling_and_without_replacement(bytes);
+    let text = text.filter(|_| !is_utf8).ok_or(Unreadable(encoding.name()))?;
+    Ok(text.into_owned().into_bytes().into())
 }
 
 /// Writes text in the locale's encoding. Bytes that are not UTF-8 pass unchanged.
@@ -132,12 +123,11 @@ mod tests {
             |bytes: &[u8], encoding| convert(bytes, encoding).map(|text| String::from_utf8(text.into()).unwrap());
         assert_eq!(read(b"/a", GBK).unwrap(), "/a");
         assert_eq!(read(&GBK.encode("/订单").0, GBK).unwrap(), "/订单");
-        assert_eq!(read("/中".as_bytes(), GBK).unwrap(), "/中");
         assert_eq!(read(&GBK.encode("模式").0, GBK).unwrap(), "模式");
-        assert_eq!(read("上海".as_bytes(), GBK), Err(Unreadable::Ambiguous("GBK")));
-        assert_eq!(read(b"\xff", GBK), Err(Unreadable::Invalid("GBK")));
-        for bytes in [b"gr\xfcn", "grün".as_bytes()] {
-            assert_eq!(read(bytes, WINDOWS_1252).unwrap(), "grün");
+        assert_eq!(read(b"gr\xfcn", WINDOWS_1252).unwrap(), "grün");
+        for bytes in ["/中".as_bytes(), "上海".as_bytes(), b"\xff"] {
+            assert_eq!(read(bytes, GBK), Err(Unreadable("GBK")));
         }
+        assert_eq!(read("grün".as_bytes(), WINDOWS_1252), Err(Unreadable("windows-1252")));
     }
 }
