@@ -7,7 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-from house import PATIENCE_SECONDS, House, until
+from house import House
+from waiting import PATIENCE_SECONDS, until
 
 STORAGE = (
     "<named_collections_storage><type>zookeeper</type><path>/collections</path>"

@@ -1,13 +1,9 @@
 """ClickHouse inside this process, connected to ZooKeeper servers."""
 
 import os
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 import chdb
-
-PATIENCE_SECONDS = 120
 
 # Otherwise ClickHouse's client for S3 asks the metadata service of a cloud for its region.
 os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
@@ -41,10 +37,3 @@ class House:
     def events(self, name: str) -> int:
         """Returns one of ClickHouse's own counters."""
         return int(self.ask(f"SELECT sum(value) FROM system.events WHERE event = '{name}'"))
-
-
-def until(what: str, is_true: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_true():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.05)

@@ -3,7 +3,8 @@
 import json
 import socket
 
-from site_of_test import Site, until
+from site_of_test import Site
+from waiting import until
 
 
 class Firefox:

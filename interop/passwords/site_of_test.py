@@ -2,11 +2,10 @@
 
 import os
 import subprocess
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 from servers import Ensemble
+from waiting import until
 
 HERE = Path(__file__).resolve().parent
 LOGIN = "shop:shop-secret"
@@ -14,14 +13,6 @@ JAAS = 'Server { org.apache.zookeeper.server.auth.DigestLoginModule required use
 REQUIRED = "enforce.auth.enabled=true\nenforce.auth.schemes=digest,sasl\n"
 # The ensemble has the nine ports before these.
 SPARE_PORT = int(os.environ["FIRST_PORT"]) + 9
-PATIENCE_SECONDS = 120
-
-
-def until(what: str, is_true: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE_SECONDS
-    while not is_true():
-        assert time.monotonic() < deadline, f"waited in vain until {what}"
-        time.sleep(0.1)
 
 
 class Program:

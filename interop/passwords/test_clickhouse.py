@@ -5,7 +5,8 @@ import http.client
 import os
 import re
 
-from site_of_test import HERE, LOGIN, REQUIRED, SPARE_PORT, until
+from site_of_test import HERE, LOGIN, REQUIRED, SPARE_PORT
+from waiting import until
 
 SOURCES = HERE.parent / "clickhouse"
 

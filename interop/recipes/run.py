@@ -13,11 +13,12 @@ from contextlib import ExitStack
 from pathlib import Path
 
 from kazoo.client import KazooClient
+from waiting import PATIENCE_SECONDS, until
 
 import programs
 from proxy import Mode, Proxy
 from servers import CERTIFICATES, KAZOO_OPTIONS, Ensemble, ask
-from trials import PATIENCE, TRIALS, Stage, Trial, wait_until
+from trials import TRIALS, Stage, Trial
 
 # The Java and Rust libraries give up a session when they reach no server for long. These trials then ask for a new one.
 IMPATIENT = ["discovery-java", "discovery-rust", "election-java", "election-rust"]
@@ -46,7 +47,7 @@ class Run:
         self._check("reconnected", lambda trial: trial.after_reconnection())
 
         self._switch(Mode.SILENT)
-        wait_until("the sessions have expired", self._have_expired)
+        until("the sessions have expired", self._have_expired)
         self._check("expired", lambda trial: trial.while_expired())
         self._switch(Mode.FORWARD)
         self._check("new sessions", lambda trial: trial.after_expiry())
@@ -58,10 +59,10 @@ class Run:
             # The request for the present session must not pass for giving it up.
             proxy.wanted_session = proxy.session
         ensemble.kill(*ensemble.ports)
-        wait_until("sessions are given up", lambda: all(map(has_given_up, proxies)))
+        until("sessions are given up", lambda: all(map(has_given_up, proxies)))
         self._check("outage", lambda trial: trial.during_outage())
         start(ensemble)
-        wait_until(
+        until(
             "new sessions are open",
             lambda: sessions.isdisjoint(proxy.session for proxy in proxies),
         )
@@ -100,7 +101,7 @@ def has_given_up(proxy: Proxy) -> bool:
 
 
 def leader_first(ensemble: Ensemble) -> list[int]:
-    wait_until("all running servers serve", ensemble.leader)
+    until("all running servers serve", ensemble.leader)
     leader = ensemble.leader()
     assert leader is not None
     return [leader, *ensemble.ports]
@@ -121,10 +122,10 @@ def run_trials(folder: Path, languages: dict[str, programs.Language]) -> bool:
             ensemble.hosts,
             timeout=60,
             connection_retry=retry,
-            command_retry={**retry, "deadline": PATIENCE},
+            command_retry={**retry, "deadline": PATIENCE_SECONDS},
             **KAZOO_OPTIONS,
         )
-        client.start(PATIENCE)
+        client.start(PATIENCE_SECONDS)
         cleanup.callback(client.stop)
         ports = leader_first(ensemble)
         python = languages["python"]

@@ -3,7 +3,6 @@
 import re
 import signal
 import subprocess
-import time
 from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -11,22 +10,13 @@ from pathlib import Path
 from typing import Any
 
 from kazoo.client import KazooClient
+from waiting import PATIENCE_SECONDS, until
 
 from programs import Language
 from proxy import Proxy
 
-# The limit for each wait, in seconds. Only a failure takes that long.
-PATIENCE = 90
 TERM = r"(subject|rival) (?:leads with token (\d+)|has stopped leading)"
 HOLDING = r"holding the lock with token (\d+)"
-
-
-def wait_until(what: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + PATIENCE
-    while not condition():
-        if time.monotonic() > deadline:
-            raise AssertionError(f"waited in vain until {what}")
-        time.sleep(0.1)
 
 
 class Program:
@@ -60,7 +50,7 @@ class Program:
             assert code is None, f"{self.log.stem} has ended with code {code}"
             return False
 
-        wait_until(f"{self.log.stem} prints {latest or pattern}", has_matched)
+        until(f"{self.log.stem} prints {latest or pattern}", has_matched)
         return found[-1]
 
     def enter(self, line: str) -> None:
@@ -154,7 +144,7 @@ class Submit(Trial):
         program = self._subject("submit", "resize")
         proxy = self.proxies.pop()
         path = program.expect(r"submitted (\S+)")
-        assert program.process.wait(PATIENCE) == 0
+        assert program.process.wait(PATIENCE_SECONDS) == 0
         assert proxy.has_lost_an_answer
         assert len(self._stats()) == 1, "the job was stored twice"
         assert self._ask("get", path)[0] == b"resize"
@@ -245,7 +235,7 @@ class Discovery(Trial):
             proxy, stat = self.proxies[1], self._ask("exists", f"{self.path}/web:80")
             return stat is not None and stat.ephemeralOwner == proxy.session
 
-        wait_until("the subject's current session is registered", is_registered)
+        until("the subject's current session is registered", is_registered)
         self.list.expect(r"instances: \[(.*)\]", ", ".join([*self.others, "web:80"]))
 
 
@@ -287,7 +277,7 @@ class Election(Trial):
         assert owners == {token: self.proxies[0].session}, "leads with an old znode"
 
     def _expect(self, leader: str | None) -> None:
-        wait_until(f"{leader or 'nobody'} leads", lambda: self._leader() == leader)
+        until(f"{leader or 'nobody'} leads", lambda: self._leader() == leader)
 
     def _leader(self) -> str | None:
         """Check the whole history, and return who leads at its end."""
@@ -326,7 +316,7 @@ class Lock(Trial):
     def after_reconnection(self) -> None:
         self._acquired(self.subject)
         self.rival = self._rival("lock", self.port, log="rival")
-        wait_until("the rival is in the queue", lambda: len(self._stats()) == 2)
+        until("the rival is in the queue", lambda: len(self._stats()) == 2)
         assert not self.rival.find(HOLDING), "two holders"
 
     def while_expired(self) -> None:
@@ -336,7 +326,7 @@ class Lock(Trial):
         self._write(self.subject, "former-holder", "refused")
 
     def after_expiry(self) -> None:
-        wait_until("the subject is in the queue", lambda: len(self._stats()) == 2)
+        until("the subject is in the queue", lambda: len(self._stats()) == 2)
         assert int(self.subject.find(HOLDING)[-1]) in self.tokens, "two holders"
         self.rival.process.send_signal(signal.SIGINT)
         self._acquired(self.subject)
@@ -349,7 +339,7 @@ class Lock(Trial):
         def new_tokens() -> list[int]:
             return [t for t in map(int, program.find(HOLDING)) if t not in self.tokens]
 
-        wait_until(f"{program.log.stem} holds the lock", new_tokens)
+        until(f"{program.log.stem} holds the lock", new_tokens)
         self.tokens += new_tokens()
         assert self.tokens == sorted(self.tokens), f"tokens fall: {self.tokens}"
 

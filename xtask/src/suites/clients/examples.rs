@@ -18,7 +18,7 @@ use crate::harness::launch::Suite;
 use crate::harness::surroundings::{Site, Surroundings};
 
 /// The Python code for ruff, except that of `interop/recipes`, which checks itself together with the pages.
-const LINTED: &str = "interop/kernel interop/lock interop/restore interop/clickhouse interop/passwords interop/console/editing.py interop/console/client.py interop/console/daily.py interop/console/marionette.py interop/drivers/kazoo interop/kazoo/locked_down.py dist/book";
+const LINTED: &str = "interop/common interop/kernel interop/lock interop/restore interop/clickhouse interop/passwords interop/console/editing.py interop/console/client.py interop/console/daily.py interop/console/marionette.py interop/drivers/kazoo interop/kazoo/locked_down.py dist/book";
 
 /// Runs all checks, as a step of `cargo xtask test`.
 ///
@@ -136,6 +136,7 @@ fn recipes(context: &Context, product: Product) -> Result<Command> {
         Product::Java(version) => java::command(workspace, version, &JavaOptions::default(), java::SERVER_MAIN)?,
     };
     let words = Vec::from_iter([server.get_program()].into_iter().chain(server.get_args()));
+    let modules = [workspace.root().join("dist/python"), workspace.interop_source("common")];
     let mut command = Command::new(install::pypi(context, install::PYTEST)?.join("python"));
     command
         .arg("-u")
@@ -144,7 +145,7 @@ fn recipes(context: &Context, product: Product) -> Result<Command> {
         .arg(workspace.interop_target("recipes"))
         .env("FIRST_PORT", ports::free_ports(9)?.to_string())
         .env("SERVER_COMMAND", words.join(OsStr::new("\n")))
-        .env("PYTHONPATH", workspace.root().join("dist/python"))
+        .env("PYTHONPATH", std::env::join_paths(modules)?)
         .env("ZEBU", workspace.zebu_binary());
     Ok(command)
 }

@@ -66,7 +66,7 @@ fn pytest(context: &Context) -> Result<Command> {
     let workspace = context.workspace();
     let server = zebu::serve_command(workspace, &[])?;
     let words = Vec::from_iter([server.get_program()].into_iter().chain(server.get_args()));
-    let helpers = ["recipes", "console"].map(|suite| workspace.interop_source(suite));
+    let helpers = ["common", "recipes", "console"].map(|suite| workspace.interop_source(suite));
     // Servers and providers listen on all addresses, so the tests get a network of their own.
     let mut command = Command::new("unshare");
     command

@@ -121,6 +121,7 @@ fn start_house(context: &Context, script: &str, folder: &Path, arguments: &[&str
     let mut command = Command::new(install::pypi(context, install::CHDB)?.join("python"));
     // The user's proxies and logins for S3 must not apply.
     command.env_clear().envs(minio::LOGIN).env("HOME", folder);
+    command.env("PYTHONPATH", context.workspace().interop_source("common"));
     command.arg(context.workspace().interop_source("clickhouse").join(script));
     command.arg(folder).args(arguments);
     Process::spawn(script, &mut command, &folder.with_extension("log"))

@@ -90,6 +90,7 @@ pub(super) fn play(workspace: &Workspace, folder: &Path, programs: &[Product], r
 
 fn meet_kazoo(workspace: &Workspace, folder: &Path, ensemble: &Ensemble) -> Result<()> {
     let mut command = Command::new(python(workspace));
+    command.env("PYTHONPATH", workspace.interop_source("common"));
     command.arg(workspace.interop_source("lock").join("orders.py"));
     command
         .arg(ensemble.clients()[0].to_string())
