@@ -237,6 +237,8 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[50_846, 80_952]),
         // A removed server refused the ensemble, whose voters had agreed on another id after running Java.
         ("swarm", &[55_376]),
+        // The check of dead sessions missed a jump of an observer master's clock, and a pause during a handshake.
+        ("swarm", &[593_142_063, 593_123_915]),
         // A burst of late reports made an active session look dead, so it got no grace.
         ("swarm", &[2836]),
         // The last answer on an abandoned connection took the grace from the session's new server.

@@ -238,8 +238,9 @@ impl World {
         }
         let leader = self.newest_leader();
         for index in 0..self.servers.len() {
-            // To a server, a jump of its clock looks like a pause.
-            let has_jumped = self.servers[index].jumped_at >= checked_at;
+            // To a server, a jump of its clock looks like a pause, in which its observers were out of contact too.
+            let mut path = [Some(index), self.servers[index].master].into_iter().flatten();
+            let has_jumped = path.any(|server| self.servers[server].jumped_at >= checked_at);
             if has_jumped || !leader.is_some_and(|leader| self.is_in_contact(index, leader)) {
                 self.servers[index].absent_at = self.now;
                 self.note_observer_missed(index);
@@ -286,7 +287,9 @@ impl World {
                 let stall_ms = server.map_or(0, |server| {
                     (server.link_stalled_at + STALL_MS).saturating_sub(restarted_at)
                 });
-                restarted_at + limit_after_fault_ms(open.timeout_ms) + stall_ms.min(self.sync_limit_ms())
+                // As with any answer, the timeout starts when a paused server continues.
+                let answered_at = server.map_or(restarted_at, |server| server.woke_at.max(restarted_at));
+                answered_at + limit_after_fault_ms(open.timeout_ms) + stall_ms.min(self.sync_limit_ms())
             });
             if is_over(end) && packets().all(|packet| packet.is_zebu) {
                 let last = packets().map(|packet| (packet.arrived_at, packet.timeout_ms)).max();
