@@ -146,10 +146,6 @@ impl DiskFile for Stretch {
         Ok(count)
     }
 
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        Ok((offset < self.len).then_some(offset))
-    }
-
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Err(Unsupported.into())
     }

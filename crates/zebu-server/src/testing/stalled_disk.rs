@@ -76,10 +76,6 @@ impl DiskFile for File {
         self.0.read_at(buffer, offset)
     }
 
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        self.0.next_data(offset)
-    }
-
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<()> {
         self.0.write_at(bytes, offset)
     }

@@ -115,13 +115,6 @@ pub trait DiskFile: Debug + Send {
     /// Any error from the operating system.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Returns the first offset, at or after `offset`, where the file may contain nonzero bytes. Returns `None` if only
-    /// zeros follow. Readers use this to skip the preallocated end of a file.
-    ///
-    /// # Errors
-    /// Any error from the operating system.
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>>;
-
     /// Writes all of `bytes` at `offset`.
     ///
     /// # Errors

@@ -101,10 +101,6 @@ impl DiskFile for ReadOnlyFile {
         self.file.read_at(buffer, offset)
     }
 
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        self.file.next_data(offset)
-    }
-
     fn write_at(&self, _: &[u8], _: u64) -> io::Result<()> {
         Err(REFUSED.into())
     }

@@ -5,7 +5,6 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt};
 use std::path::Path;
 
-use rustix::fs::SeekFrom;
 use rustix::io::Errno;
 
 use super::{DirEntry, Disk, DiskFile, DiskLock};
@@ -189,16 +188,6 @@ impl DiskFile for RealFile {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 result => return result,
             }
-        }
-    }
-
-    fn next_data(&self, offset: u64) -> io::Result<Option<u64>> {
-        match rustix::fs::seek(&self.0, SeekFrom::Data(offset)) {
-            Ok(start) => Ok(Some(start)),
-            Err(Errno::NXIO) => Ok(None),
-            // The file system cannot report where data begins, so assume that it begins at `offset`.
-            Err(Errno::INVAL | Errno::OPNOTSUPP) => Ok(Some(offset)),
-            Err(error) => Err(error.into()),
         }
     }
 

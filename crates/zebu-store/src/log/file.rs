@@ -538,32 +538,24 @@ impl LogFileReader {
     }
 
     /// Returns the offset after the last nonzero byte, or `from` if only zeros follow `from`.
+    ///
+    /// It reads every byte. `SEEK_DATA` would skip the preallocated end, but on macOS also data, which a cut would then remove.
     pub(crate) fn end_of_data(&self, from: u64) -> Result<u64, StoreError> {
-        let mut chunk = Vec::new();
-        let mut end = from;
-        let mut at = from;
+        // The file may have grown since it was opened.
+        let left = usize::try_from(self.len.saturating_sub(from)).unwrap_or(usize::MAX);
+        let zeros = vec![0; left.clamp(512, READ_BYTES)];
+        let mut chunk = zeros.clone();
+        let (mut at, mut end) = (from, from);
         loop {
-            let data = self.file.next_data(at);
-            let Some(data) = data.map_err(|error| StoreError::io("read", &self.log.path, error))? else {
-                return Ok(end);
-            };
-            at = data;
-            // Allocate the buffer only once there is data to read, and make it no larger than the rest of the file. The
-            // file may have grown since it was opened.
-            let left = usize::try_from(self.len.saturating_sub(at)).unwrap_or(usize::MAX);
-            chunk.resize(
-                if at > self.len {
-                    READ_BYTES
-                } else {
-                    left.clamp(1, READ_BYTES)
-                },
-                0,
-            );
             let count = self.read_some(&mut chunk, at)?;
             if count == 0 {
                 return Ok(end);
             }
-            if let Some(index) = chunk[..count].iter().rposition(|byte| *byte != 0) {
+            let bytes = &chunk[..count];
+            // Unlike the search, the comparison handles many bytes in each step.
+            if *bytes != zeros[..count]
+                && let Some(index) = bytes.iter().rposition(|byte| *byte != 0)
+            {
                 end = at + index as u64 + 1;
             }
             at += count as u64;
