@@ -1,8 +1,8 @@
 # The keys of values.schema.json, which templates cannot read, by the path of their parent. A test compares the two files.
 ours:
-  ".": [affinity, args, auth, automountServiceAccountToken, autopurge, backup, clusterDomain, command, common, commonAnnotations,
-    commonLabels, config, configuration, containerPorts, containerSecurityContext, customLivenessProbe, customReadinessProbe,
-    customStartupProbe, dataLogDir, diagnosticMode, dnsConfig, dnsPolicy, drainSeconds, enableServiceLinks, enabled,
+  ".": [affinity, allowQuorumLoss, args, auth, automountServiceAccountToken, autopurge, backup, clusterDomain, command, common,
+    commonAnnotations, commonLabels, config, configuration, containerPorts, containerSecurityContext, customLivenessProbe,
+    customReadinessProbe, customStartupProbe, dataLogDir, diagnosticMode, dnsConfig, dnsPolicy, drainSeconds, enableServiceLinks, enabled,
     existingConfigmap, extraDeploy, extraEnvVars, extraEnvVarsCM, extraEnvVarsSecret, extraVolumeMounts, extraVolumes,
     fourlwCommandsWhitelist, fullnameOverride, global, heapSize, hostAliases, image, initContainers, initLimit, jobAnnotations,
     jvmFlags, kubeVersion, lifecycleHooks, listenOnAllIPs, livenessProbe, logLevel, maxClientCnxns, maxSessionTimeout, membership,

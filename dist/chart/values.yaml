@@ -262,6 +262,8 @@ drainSeconds: 5
 # Pause between two pods of an upgrade. If it is empty: 60 with OrderedReady or while Java servers are replaced, otherwise 0.
 minReadySeconds: ""
 podManagementPolicy: Parallel
+# Lets an upgrade restart pods that the quorum needs while another pod is not ready.
+allowQuorumLoss: false
 updateStrategy:
   type: RollingUpdate
 revisionHistoryLimit: 10

@@ -70,6 +70,10 @@ class Release:
     def upgrade(self, chart=CHART, **values):
         self.helm("upgrade", "--install", "zk", chart, "-f-", input=_values(**values))
 
+    def rehearse(self, **values):
+        """Lets Helm check an upgrade against the cluster, without carrying it out."""
+        run(HELM, "-n", self.namespace, "upgrade", "zk", CHART, "--dry-run=server", "-f-", input=_values(**values))
+
     def render(self, chart=CHART, **values):
         """Returns the manifests as a tool for GitOps gets them: without a look at the cluster."""
         return run(HELM, "template", "-n", self.namespace, "zk", chart, "-f-", input=_values(**values))

@@ -80,3 +80,36 @@
   {{- end }}
 {{- end }}
 {{- end }}
+
+{{/*
+(list STATEFULSET NEW_SPEC): stops a rollout that would restart a pod which the quorum needs while another is not ready. With
+Parallel, Kubernetes replaces the pods from the highest number down, and waits only for those that it has replaced.
+*/}}
+{{- define "zebu.checkRollout" -}}
+{{- $live := first . }}
+{{- $strategy := (last .).updateStrategy }}
+{{- $count := int $live.spec.replicas }}
+{{- $quorum := add (div $count 2) 1 }}
+{{- if and (eq $live.spec.podManagementPolicy "Parallel") (ne (toString $strategy.type) "OnDelete") (lt (int $live.status.readyReplicas) $count) }}
+  {{- $unready := list }}
+  {{- range until $count }}
+    {{- $name := printf "%s-%d" $live.metadata.name . }}
+    {{- $isReady := false }}
+    {{- range dig "status" "conditions" list (lookup "v1" "Pod" $live.metadata.namespace $name) }}
+      {{- if and (eq .type "Ready") (eq .status "True") }}{{ $isReady = true }}{{ end }}
+    {{- end }}
+    {{- if not $isReady }}{{ $unready = append $unready $name }}{{ end }}
+  {{- end }}
+  {{- /* Without a quorum, the upgrade may be the repair. */}}
+  {{- if ge (sub $count (len $unready)) $quorum }}
+    {{- range untilStep (sub $count 1 | int) (sub (int ($strategy.rollingUpdate).partition) 1 | int) -1 }}
+      {{- $name := printf "%s-%d" $live.metadata.name . }}
+      {{- if has $name $unready }}
+        {{- $unready = without $unready $name }}
+      {{- else if and $unready (le (sub $count (len $unready)) $quorum) }}
+        {{- fail (printf "this upgrade would restart %s while the quorum needs it. Not ready: %s. Repair that first. If the upgrade is the repair, set updateStrategy.type=OnDelete, and delete the unready pod first. To upgrade despite the outage, set allowQuorumLoss=true" $name (join ", " $unready)) }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- end }}

@@ -1,7 +1,22 @@
 {{- include "zebu.checkValues" . }}
+{{- $live := lookup "apps/v1" "StatefulSet" (include "zebu.namespace" .) (include "zebu.fullname" .) }}
+{{- $spec := include "zebu.statefulSetSpec" . }}
+{{- $parsed := (fromYaml $spec).spec }}
+{{- $pods := toJson $parsed.template | sha256sum }}
+{{- if and $live (not .Values.zooServers) }}
+  {{- include "zebu.checkMembers" (list . $live) }}
+  {{- if and (ne $pods (dig "metadata" "annotations" "zebu/pods" "" $live)) (not .Values.allowQuorumLoss) }}
+    {{- include "zebu.checkRollout" (list $live $parsed) }}
+  {{- end }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+{{ include "zebu.metadata" (dict "root" . "labels" (dict "role" "zookeeper") "annotations" (dict "zebu/members" (include "zebu.members" .) "zebu/pods" $pods)) }}
+{{- $spec }}
+
+{{- define "zebu.statefulSetSpec" }}
 {{- $values := .Values }}
 {{- $live := lookup "apps/v1" "StatefulSet" (include "zebu.namespace" .) (include "zebu.fullname" .) }}
-{{- if and $live (not $values.zooServers) }}{{ include "zebu.checkMembers" (list . $live) }}{{ end }}
 {{- $replacesJava := and $live (not (dig "metadata" "annotations" "zebu/members" "" $live)) }}
 {{- $isOrdered := eq $values.podManagementPolicy "OrderedReady" }}
 {{- $selector := include "zebu.selector" (list . "zookeeper") }}
@@ -11,9 +26,6 @@
 {{- $persistence := $values.persistence }}
 {{- $volumes := dict "data" $persistence }}
 {{- if $values.dataLogDir }}{{ $_ := set $volumes "data-log" $persistence.dataLogDir }}{{ end }}
-apiVersion: apps/v1
-kind: StatefulSet
-{{ include "zebu.metadata" (dict "root" . "labels" (dict "role" "zookeeper") "annotations" (dict "zebu/members" (include "zebu.members" .))) }}
 spec:
   replicas: {{ $values.replicaCount }}
   serviceName: {{ include "zebu.headless" . }}
@@ -156,3 +168,4 @@ spec:
         {{- include "zebu.fields" (list $ (pick $volume "selector")) | indent 8 }}
     {{- end }}
   {{- end }}
+{{- end }}
