@@ -2,7 +2,7 @@
 
 import os
 import shutil
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import pytest
@@ -218,6 +218,8 @@ def test_three_servers_with_logins_take_over_from_java_and_hand_back(name, tmp_p
         ("full:test", {"ALLOW_ANONYMOUS_LOGIN": "yes"}, "/bitnami", [], 1001),
         ("full:test", {}, "/bitnami/zookeeper", ["/opt/bitnami/scripts/zookeeper/run.sh"], 1001),
         ("small:test", {"ZOO_SERVER_ID": "1"}, "/bitnami/zookeeper", [], 1000),
+        ("full:test", {}, "/data", [], 1000),
+        ("small:test", {}, "/data", [], 1000),
         (
             "full:test",
             {},
@@ -236,6 +238,18 @@ def test_new_named_volume_keeps_the_data_for_the_next_container(image, variables
         stop(1)
     volume = Path(run("podman", "volume", "inspect", "--format={{.Mountpoint}}", "kept").strip())
     assert {file.stat().st_uid for file in volume.glob("**/version-2/log.*")} == {owner}
+
+
+def test_java_finds_the_log_of_a_container_with_one_volume(tmp_path):
+    """The official image writes `ZOO_DATA_LOG_DIR` into `dataLogDir`."""
+    ensemble = Ensemble(replace(DIALECTS["official"], volumes=["/data"], log="/data"), tmp_path)
+    for start_member, expected in (ensemble.start_zebu, 1), (ensemble.start_java, 2):
+        for number in IDS[:2]:
+            start_member(number)
+        with session(address(1), timeout=30, **LOGIN) as client:
+            client.create("/starts/", sequence=True, makepath=True)
+            assert len(client.get_children("/starts")) == expected
+        stop(*IDS[:2])
 
 
 def test_file_at_bitnamis_path_is_the_configuration(tmp_path):

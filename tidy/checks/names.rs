@@ -18,8 +18,8 @@ const CHART_VALUES: &str = "dist/chart/values.yaml";
 
 /// Names that belong to other programs, or to the manual's own examples.
 const FOREIGN: &str = "
-    --cap-drop --force-conflicts --hostname --no-profile --plain-http --reuse-values --sign aclProvider additionalConfig admin.options
-    allow_experimental_transactions auth_data auth_to_local certificatePolicies changed.notify clickhouse.zookeeper
+    --cap-drop --force-conflicts --hostname --no-profile --plain-http --reuse-values --set --sign aclProvider additionalConfig
+    admin.options allow_experimental_transactions auth_data auth_to_local certificatePolicies changed.notify clickhouse.zookeeper
     client.add_listener components.zookeeper default_acl dubbo.registry.password dubbo.registry.username file.encoding
     generateSerialID httpGet https_proxy named_collections_storage notLeader outputDirectory
     pulsar_metadata.userProvidedZookeepers quorum_reads scrape_configs spec.image spec.replicas

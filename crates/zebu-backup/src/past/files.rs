@@ -142,10 +142,11 @@ impl Files {
         }
     }
 
-    /// Checks that this is not the half of a server's data that has the snapshots, as far as that is certain.
+    /// Checks that this is not the half of a server's data that has the snapshots.
     pub(super) fn check_has_log(&self) -> Result<(), PastError> {
         let is_empty = self.snapshots.iter().all(|file| file.zxid <= Zxid::ZERO);
-        match !self.has_all_logs && self.logs.is_empty() && (self.lost_log.is_some() || is_empty) {
+        let has_had_log = self.lost_log.is_some() || is_empty || self.may_lack_log();
+        match !self.has_all_logs && self.logs.is_empty() && has_had_log {
             true => Err(PastError::NoLog(self.path.clone())),
             false => Ok(()),
         }

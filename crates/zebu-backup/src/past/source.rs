@@ -93,7 +93,7 @@ impl Source {
     /// Checks that a directory that a user has named is not just the half without the logs.
     ///
     /// # Errors
-    /// If the directory has no log, although the server has written one or the snapshot is empty.
+    /// If the directory has no log, unless zebu has noted that there never was one.
     pub fn check_has_log(&self) -> Result<(), PastError> {
         match &self.kind {
             Kind::Files(files) => files.check_has_log(),

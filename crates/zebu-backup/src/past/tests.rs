@@ -348,6 +348,9 @@ fn java_directory_without_a_log_is_not_taken_for_the_newest_data() {
     )
     .unwrap();
     assert!(describe(dir.path(), Moment::Latest).contains("] NoLog"));
+    let check = |path: &Path| Source::of_path(path, None).unwrap().check_has_log();
+    check(dir.path()).unwrap_err();
+    check(&dir.path().join("snapshot.1e")).unwrap();
     assert!(describe(&dir.path().join("snapshot.1e"), Moment::Latest).ends_with(']'));
     assert_eq!(history(dir.path(), "/"), "damage");
 }

@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::path::Path;
+use std::sync::Arc;
 use std::{env, fs};
 
 use zebu_server::config::image::{self, Company, IGNORE, Plan, Server, Start, Volumes, without_windows_marks};
 use zebu_server::config::{Config, LogFormat};
-use zebu_store::VERSION_DIR;
+use zebu_store::{Notes, RealDisk, VERSION_DIR};
 
 /// What the entry point has found as root, in folders that the server's user may be unable to read.
 const FOUND: &str = "ZEBU_FOUND_DATA";
@@ -62,7 +63,15 @@ fn judge(config: &Config, ignores_other_data: bool) -> Result<(Start, Option<Str
 
 /// Returns whether the server's snapshots have lost their log, whatever other folders have.
 pub(crate) fn is_log_lost(config: &Config) -> bool {
-    matches!(judge(config, true), Ok((Start::LostLog { .. }, _)))
+    lacks_log_volume(config) || matches!(judge(config, true), Ok((Start::LostLog { .. }, _)))
+}
+
+/// Returns whether the snapshots have had a log in a `dataLogDir` that no server has used. The images have their own rules.
+pub(crate) fn lacks_log_volume(config: &Config) -> bool {
+    let (data, log) = (&config.data_dir, &config.data_log_dir);
+    let is_unused = matches!(log.join(VERSION_DIR).try_exists(), Ok(false));
+    let never_had_log = || Notes::read(Arc::new(RealDisk), &data.join(VERSION_DIR)).is_ok_and(|it| it.is_without_log);
+    !is_image() && is_unused && has(data, "snapshot.") && !has(data, "log.") && !never_had_log()
 }
 
 /// Returns whether the `version-2` in `folder` has a file whose name begins with `prefix`.

@@ -144,6 +144,20 @@ test_loss_of_the_newest_log_is_accepted() {
   nothing_is_lost
 }
 
+test_missing_volume_of_the_log_is_attached() {
+  begin "dataLogDir=$PWD/logs"
+  stop
+  # As on Java's files, no marker names the log.
+  rm {data,logs}/version-2/zebu.*
+  mv logs volume
+  mkdir logs
+  for _ in 1 2; do advises 'attach the volume that has the log' zebu serve zoo.cfg; done
+  advises 'from-log-dir' zebu shell --from data get /kept
+  rm -r logs
+  mv volume logs
+  nothing_is_lost
+}
+
 test_repair_that_nobody_can_make_is_withdrawn() {
   begin
   stop

@@ -207,6 +207,7 @@ fn an_empty_log_directory_ends_a_member_until_its_repair_is_requested() {
         dir.join("version-2/zebu.damaged").exists()
     });
     ensemble.kill(2);
+    fs::create_dir_all(dir.join("unmounted/version-2")).unwrap();
     ensemble.edit(2, |settings| {
         format!("{settings}dataLogDir={}\n", dir.join("unmounted").display())
     });

@@ -247,8 +247,7 @@ fn log_dir<'a>(home: Dialect, dialect: Dialect, data: &'a Path, survey: &Survey)
     ]
     .map(Path::new);
     let (snapshots, official) = (survey.at(data), survey.at(datalog));
-    // The other images ignore `/datalog`, so their users do not expect a log there that is lost before the snapshots.
-    let avoids_datalog = dialect != Dialect::Official && is_lost_before(official, snapshots);
+    let avoids_datalog = is_lost_before(official, snapshots, dialect);
     let is_with_snapshots = snapshots.has_log || snapshots.has_log_mark;
     if home == Dialect::Official && (official.has_log || !avoids_datalog && !is_with_snapshots) {
         return datalog;
@@ -268,10 +267,12 @@ fn log_dir<'a>(home: Dialect, dialect: Dialect, data: &'a Path, survey: &Survey)
     used.or(former).or(on_volume).unwrap_or(data)
 }
 
-/// Returns whether a log in `log` would not last as long as the `snapshots`.
-const fn is_lost_before(log: &Folder, snapshots: &Folder) -> bool {
+/// Returns whether a new log in `log` would not last as long as the `snapshots`.
+fn is_lost_before(log: &Folder, snapshots: &Folder, dialect: Dialect) -> bool {
+    // The other images ignore `/datalog`, so only a user of the official one mounts a tmpfs there for the log.
+    let is_scratch = log.is_in_memory && dialect != Dialect::Official;
     let begins_log = !snapshots.has_data() || snapshots.notes.awaits_first_log;
-    log.is_in_memory || begins_log && snapshots.lasts() && !log.lasts()
+    is_scratch || begins_log && snapshots.lasts() && !log.lasts()
 }
 
 /// Returns whether the log of the `snapshots` in the folder of `home` is new, or may have been in `/datalog`.

@@ -15,7 +15,7 @@ use crate::sources::replace::{beside, remove, replace};
 use crate::table::is_secret;
 
 /// The contents of `zebu.damaged` for a container that has lost its log: the request that `zebu repair` makes, with its cause.
-pub const LOG_IS_LOST: &str = "waiting\nthe container has started with an empty dataLogDir, so writes after the newest snapshot \
+pub const LOG_IS_LOST: &str = "waiting\nthe server has started with an empty dataLogDir, so writes after the newest snapshot \
                                are missing; attach the volume that has the log, and keep dataLogDir on a lasting volume\n";
 /// The only writable place in a read-only container. The image's `libexec/zkEnv.sh` looks there too.
 const MEMORY: &str = "/dev/shm";

@@ -353,7 +353,8 @@ fn data_goes_to_the_volume_that_is_attached() {
             ["/bitnami/zookeeper/data", "/datalog"],
         ),
         (bitnami, &["/data"], ["/data"; 2]),
-        ("", &["/data"], ["/data", "/datalog"]),
+        ("", &["/data"], ["/data"; 2]),
+        ("", &["/data", "/datalog"], ["/data", "/datalog"]),
         ("ZOO_MY_ID=1", &["/data", WURSTMEISTER], [WURSTMEISTER; 2]),
         ("", &["/data", WURSTMEISTER], [WURSTMEISTER; 2]),
         (confluent, &[], ["/data", "/datalog"]),
@@ -368,7 +369,7 @@ fn data_goes_to_the_volume_that_is_attached() {
         (
             "ZOO_MY_ID=1|ZOO_DATA_DIR=/var/lib/zookeeper/data",
             &["/var/lib/zookeeper"],
-            [data, "/datalog"],
+            [data, data],
         ),
     ] {
         Container::new(mounts).check(

@@ -86,11 +86,12 @@ pub(super) fn next_start(config: &Config, findings: &mut Findings) {
     if matches!(zebu_store::noted_damage(&RealDisk, &config.data_dir), Ok(Some(_))) {
         return;
     }
-    let may_count = container::is_image() || !container::has(&config.data_dir, "zebu.");
+    let is_certain = container::is_image() || container::lacks_log_volume(config);
+    let may_count = is_certain || !container::has(&config.data_dir, "zebu.");
     if may_count && container::is_log_lost(config) {
         let folder = config.data_log_dir.display();
         let text = format!("{folder} is empty, so writes after the newest snapshot may be missing");
-        if container::is_image() {
+        if is_certain {
             return findings.problem(
                 AREA,
                 text,

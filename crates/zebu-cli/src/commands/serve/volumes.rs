@@ -1,7 +1,7 @@
-//! Checks the volumes of a server that runs in one of zebu's images.
+//! Checks the volumes of a server.
 //!
-//! On a machine, an empty `dataLogDir` usually means that a disk is not mounted yet, and a lone snapshot that somebody
-//! has put it there. In a container, both usually mean that the log was lost with the last container.
+//! A `dataLogDir` without `version-2` means that its volume is missing. In one of zebu's images, snapshots without any log
+//! mean that the log was lost with the last container. On a machine, somebody may have restored a lone snapshot.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -12,19 +12,33 @@ use zebu_server::config::image::{LOG_IS_LOST, Volumes};
 use zebu_store::{RepairRequest, VERSION_DIR};
 
 use super::TARGET;
-use crate::common::container::{has, is_empty, is_image};
+use crate::common::container::{has, is_empty, is_image, lacks_log_volume};
 use crate::common::processes::is_in_use;
 
-/// Warns of Java's snapshots without a log. In the images, also warns of new folders that do not last, and requests a repair
-/// if the log is lost.
+/// Requests a repair if the log is lost. `is_log_lost` is what an image has found.
 pub(super) fn check(config: &Config, is_log_lost: bool) -> Result<(), String> {
     let (data, log) = (&config.data_dir, &config.data_log_dir);
-    if has(data, "snapshot.") && !(has(data, "zebu.") || has(data, "log.") || has(log, "log.")) {
-        tracing::warn!(target: TARGET, folder = %log.display(), "the snapshots have no transaction log, so any writes after the newest one are missing; unless a lone snapshot was restored here, stop the server, and check dataLogDir and its volume");
-    }
-    if !is_image() || is_in_use(&config.data_dir) {
+    if is_in_use(data) {
         return Ok(());
     }
+    let is_log_lost = is_log_lost || lacks_log_volume(config);
+    if !is_log_lost && has(data, "snapshot.") && !(has(data, "zebu.") || has(data, "log.") || has(log, "log.")) {
+        tracing::warn!(target: TARGET, folder = %log.display(), "the snapshots have no transaction log, so any writes after the newest one are missing; unless a lone snapshot was restored here, stop the server, and check dataLogDir and its volume");
+    }
+    if is_image() {
+        warn_of_short_lives(data, log);
+    }
+    let marker = RepairRequest::FromLeader.path(data);
+    update_request(&marker, config, is_log_lost).map_err(|error| {
+        format!(
+            "cannot update {}: {error}; make the volume writable for this user, with free space",
+            marker.display()
+        )
+    })
+}
+
+/// Warns of new folders that do not last.
+fn warn_of_short_lives(data: &Path, log: &Path) {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
     for (key, folder) in [("dataDir", data)]
         .into_iter()
@@ -39,13 +53,6 @@ pub(super) fn check(config: &Config, is_log_lost: bool) -> Result<(), String> {
             tracing::warn!(target: TARGET, folder = %folder.display(), "{key} is {place}, so its files can be lost when the container is replaced; mount a named or persistent volume there; if the server has data by then, stop it and copy the files to that volume first");
         }
     }
-    let marker = RepairRequest::FromLeader.path(data);
-    update_request(&marker, config, is_log_lost).map_err(|error| {
-        format!(
-            "cannot update {}: {error}; make the volume writable for this user, with free space",
-            marker.display()
-        )
-    })
 }
 
 /// With the request, a member waits for a leader's data. A server that nobody can repair exits, and names
@@ -57,9 +64,11 @@ fn update_request(marker: &Path, config: &Config, is_lost: bool) -> io::Result<(
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };
+    // Release 0.1.0 has written the same request with other words.
+    let is_own = |noted: &[u8]| String::from_utf8_lossy(noted).replace("the container", "the server") == LOG_IS_LOST;
     match fs::read(marker) {
         // The volume is back, and no repair has touched the files yet.
-        Ok(noted) if noted == LOG_IS_LOST.as_bytes() && has(log, "log.") => fs::remove_file(marker)?,
+        Ok(noted) if is_own(&noted) && has(log, "log.") => fs::remove_file(marker)?,
         // There was damage before, so the log's return must not end this request.
         Ok(noted) if is_lost && RepairRequest::FromLeader.overrules(&noted) => write("")?,
         Err(error) if is_lost && error.kind() == io::ErrorKind::NotFound => write(LOG_IS_LOST)?,
