@@ -13,6 +13,8 @@ pub(super) struct Reign {
     pub(super) since: u64,
     /// Java servers would not have replaced this leader before this time, because it was merely silent.
     pub(super) kept_by_java_until: u64,
+    /// When a learner has last connected to it while it served.
+    joined_at: Option<u64>,
 }
 
 /// The servers from which a server has its state.
@@ -40,9 +42,17 @@ impl World {
             is_zebu: self.servers[index].is_zebu(),
             since: self.now,
             kept_by_java_until: 0,
+            joined_at: None,
         };
         self.reigns.insert(epoch, reign);
         self.note_election();
+    }
+
+    /// Records that a learner connects to the server `index`.
+    pub(super) fn note_joiner(&mut self, index: usize) {
+        if let Some(reign) = self.reigns.values_mut().rfind(|reign| reign.server == index) {
+            reign.joined_at = Some(self.now);
+        }
     }
 
     /// Records where a server that begins to serve has its state from.
@@ -122,7 +132,12 @@ impl World {
             .iter()
             .map(|server| server.woke_at)
             .fold(expired_at, u64::max);
-        let given_up_at = awake_at + (source.hops + 1) * (self.sync_limit_ms() + TICK_MS);
+        // A Java leader counts a learner that is joining for `initLimit` more. Source: `Leader.getTickOfInitialAckDeadline`.
+        let java_reign = self.reigns.get(&epoch).filter(|reign| !reign.is_zebu);
+        let joined_until = java_reign
+            .and_then(|reign| reign.joined_at)
+            .map_or(0, |at| at + INIT_TICKS * TICK_MS);
+        let given_up_at = awake_at.max(joined_until) + (source.hops + 1) * (self.sync_limit_ms() + TICK_MS);
         let how = match source.is_zebu && self.has_zebu_leader(Some(zxid.epoch())) {
             true if is_replaced => "under a replaced leader",
             true => "under one leader",

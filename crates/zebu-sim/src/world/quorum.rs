@@ -136,6 +136,7 @@ impl World {
             wrong: WrongLink::default(),
         };
         self.conns.insert(id, link);
+        self.note_joiner(leader.server);
         self.servers[from.server].leader_link = Some(id);
         self.send(id, from, 0, Parcel::Hello);
         self.act(from, |member, machine| {
