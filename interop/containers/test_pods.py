@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import shutil
 from pathlib import Path
 
 import pytest
@@ -57,6 +58,44 @@ def test_upgrades_and_deleted_pods_lose_nothing(release):
         release.kubectl("delete", "pods", "--all")
         release.serving()
     assert max(pauses) < PAUSE_MAX_S
+
+
+def test_unready_pod_stops_an_upgrade_that_would_take_the_quorum_away(release):
+    probe = {"exec": {"command": ["test", "!", "-e", "/bitnami/zookeeper/unready"]}, "periodSeconds": 1, "failureThreshold": 1}
+    values = {"image": "full", "customReadinessProbe": probe}
+
+    def make_unready(*ordinals):
+        for ordinal in range(3):
+            flag = SCRATCH / release.namespace / f"data-{NAME}-{ordinal}" / "unready"
+            flag.touch() if ordinal in ordinals else flag.unlink(missing_ok=True)
+        expected = {f"{NAME}-{ordinal}" for ordinal in range(3) if ordinal not in ordinals}
+        until(f"only {expected} are ready", lambda: release.ready().keys() == expected)
+        count = "get", f"statefulset/{NAME}", "-ojsonpath={.status.readyReplicas}"
+        until("the StatefulSet knows that", lambda: release.kubectl(*count) == str(len(expected)))
+
+    release.upgrade(**values)
+    make_unready(0)
+    with pytest.raises(Failed, match=f"restart {NAME}-2 while the quorum needs it. Not ready: {NAME}-0"):
+        release.rehearse(**values, snapCount=50000)
+    release.rehearse(**values, pdb={"create": False})
+    release.rehearse(**values, snapCount=50000, allowQuorumLoss=True)
+    release.rehearse(**values, snapCount=50000, updateStrategy={"type": "OnDelete"})
+    for unready in [2], [0, 1]:
+        make_unready(*unready)
+        release.rehearse(**values, snapCount=50000)
+
+
+def test_emptied_pods_are_filled_although_only_a_majority_starts_at_first(release):
+    release.apply_rendered()
+    release.settle(3)
+    release.zebu("shell", "create", "/kept", "value")
+    release.kubectl("scale", f"statefulset/{NAME}", "--replicas=0")
+    until("no pod is left", lambda: not release.pods())
+    for ordinal in 1, 2:
+        shutil.rmtree(SCRATCH / release.namespace / f"data-{NAME}-{ordinal}" / "data")
+    release.kubectl("scale", f"statefulset/{NAME}", "--replicas=3")
+    release.settle(3)
+    assert "value" in release.zebu("get", "/kept", pod=f"{NAME}-2")
 
 
 def test_replicas_change_one_at_a_time(release):

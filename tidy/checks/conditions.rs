@@ -21,7 +21,7 @@ const ABOVE_THE_LIMIT: &[(&str, &str, usize)] = &[
     ("crates/zebu-backup/src/save/origin.rs", "Comparison::check_tree", 14),
     ("crates/zebu-cli/src/commands/enter.rs", "Enter::prepare", 12),
     ("crates/zebu-config/src/image/mod.rs", "Plan::new", 20),
-    ("crates/zebu-member/src/rules/ancestry.rs", "Sample::compare", 13),
+    ("crates/zebu-member/src/rules/ancestry.rs", "Sample::compare", 12),
 ];
 
 /// The number of operators, by file and name of the function.

@@ -106,6 +106,9 @@ pub struct State {
     pub clients_may_return: bool,
     /// The number of clients that the server has disconnected while it had no leader.
     pub clients_lost: u64,
+    /// Whether the server lacks data, and waits to hear all voters.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_data: bool,
     /// Only after a drain has begun: whether the leader has confirmed that the others are a quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked: Option<bool>,

@@ -52,9 +52,8 @@ pub trait Outside {
     /// If the disk fails.
     fn load_current_epoch(&mut self, last: Zxid) -> Result<Epoch, Stopped>;
 
-    /// Writes a marker to disk to record that this server is recovering lost data from the leader of `epoch`. While the
-    /// marker exists, the server must not vote, even after a restart. Pass `None` to clear it once recovery is
-    /// complete.
+    /// Writes a marker to disk to record that this server, which has accepted `epoch`, lacks data. While the marker
+    /// exists, the server must not vote, even after a restart. Pass `None` to clear it once recovery is complete.
     ///
     /// # Errors
     /// If the disk fails.
@@ -229,6 +228,8 @@ pub enum TreeFinding {
     Outvoted(Zxid),
     /// The same after a repair. This learner keeps its tree.
     OutvotedAgain(Zxid),
+    /// The first digest after a Java leader's DIFF has differed. This learner now asks for the tree.
+    DiffersFromJava(Zxid),
     /// A quorum has another tree. This leader now hands over.
     LeaderOutvoted(Zxid),
     /// No tree has a quorum, but a follower's fits the history and this leader's does not. It now hands over.

@@ -52,6 +52,7 @@ pub use lease::{Confirmation, Leases, SessionLease};
 pub use log_batch::LogBatch;
 pub use node::activity::ActiveSession;
 pub use node::confirming::ConfirmBy;
+pub use node::digests::FirstDigest;
 pub use node::eviction::EndAnswer;
 pub use node::forwarded::{for_any_leader, has_keeper_write};
 pub use node::hold::{HoldFault, NextLeader};

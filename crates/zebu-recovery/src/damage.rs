@@ -242,7 +242,12 @@ fn accept_loss_if(
 ) -> Result<Option<String>, StoreError> {
     let error = match restore(store, settings.clone(), bounds.keeping(0)) {
         // The decision may be about what the other members have lost.
-        Ok((_, intact, _)) if intact.trustworthy && may_end_with(intact.last_zxid) => {
+        Ok((_, intact, _))
+            if (intact.trustworthy || store.options().auto_create_db) && may_end_with(intact.last_zxid) =>
+        {
+            if !intact.trustworthy {
+                store.set_refilling(None)?;
+            }
             return store.note_accepted_loss(intact.last_zxid).map(|()| None);
         }
         Ok(_) => return Ok(None),

@@ -37,7 +37,10 @@ pub fn read_directory(
             has_accepted_loss: store.has_accepted_loss(last)?,
             lacked: store.lacked(last)?,
         },
-        (None, _) => Files::Unfilled { has_commit },
+        (None, _) => Files::Unfilled {
+            has_vote: store.options().auto_create_db,
+            has_commit,
+        },
     };
     // An undamaged member has dropped a tail of nothing but sessions.
     let has_value = |after: &Zxid| damage.is_none() || !has_only_sessions(store, *after, last).unwrap_or(false);

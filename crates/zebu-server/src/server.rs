@@ -181,9 +181,8 @@ impl Server {
             .leader_stats
             .divergences
             .store(divergences, Ordering::Relaxed);
-        // Do not write a snapshot if the recovered data may be incomplete. The snapshot would make the data look
-        // complete at the next startup.
-        let needs_snapshot = recovered.needs_snapshot && recovered.trustworthy;
+        // With `db.autocreate=false`, an empty snapshot would hide the loss of the data from the next start.
+        let needs_snapshot = recovered.needs_snapshot && (recovered.trustworthy || shared.config.storage.db_autocreate);
         let start_threads = || -> Result<_, StartError> {
             let start_audit =
                 |log| AuditThreads::start(log, &shared.config.audit, |name, work| guarded(&shared, name, work));

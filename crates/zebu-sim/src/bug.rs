@@ -422,6 +422,8 @@ impl Bug {
             Self::DamageTakenForCopy => Some(RepairRule::AwaitOperator),
             Self::ShorterHistoryBacked => Some(RepairRule::BackOnlyLongest),
             Self::EmptyVotersElect => Some(RepairRule::AwaitData),
+            // The wait of an empty voter is a second defence against an epoch without data.
+            Self::WipedVotes | Self::EpochWithoutDataVotes => Some(RepairRule::AwaitAllVoters),
             Self::LateCopyLeftOut => Some(RepairRule::AwaitLateVoters),
             Self::BlankHistoryStays => Some(RepairRule::GiveWay),
             Self::SurvivorPassedOver => Some(RepairRule::AwaitSurvivor),

@@ -125,6 +125,8 @@ pub struct Plan {
     pub has_linearizable_reads: bool,
     /// `leaderServes`. Only scenarios switch it off.
     pub leader_serves: bool,
+    /// `db.autocreate`.
+    pub autocreates: bool,
     /// `holdClientsMs`.
     pub hold_clients_ms: u64,
     /// How long faults are injected, in virtual milliseconds.
@@ -427,6 +429,7 @@ impl Plan {
         has_keeper: false,
         has_linearizable_reads: false,
         leader_serves: true,
+        autocreates: true,
         hold_clients_ms: 1000,
         faulty_ms: 30_000,
         fault_ms_max: 2500,

@@ -60,6 +60,8 @@ pub(crate) struct Setup {
     pub(crate) is_standalone: bool,
     /// Whether the server writes its files the way a Java server does.
     pub(crate) is_java: bool,
+    /// `db.autocreate`.
+    pub(crate) autocreates: bool,
     /// `keeper.enable`.
     pub(crate) has_keeper: bool,
     /// The id for an ensemble that this process may found. `None` for Java, which has no identities.
@@ -91,7 +93,7 @@ impl Process {
     pub(crate) fn start(disk: &SimDisk, mut setup: Setup) -> Stored<Self> {
         let options = StoreOptions {
             prealloc_bytes: 0,
-            auto_create_db: setup.bug == Some(Bug::WipedVotes),
+            auto_create_db: setup.autocreates,
             is_member: setup.keeps_identity() && setup.bug != Some(Bug::EpochWithoutDataVotes),
             ..StoreOptions::new("/data")
         };
@@ -101,16 +103,13 @@ impl Process {
         }
         let Loaded {
             tree,
-            mut recovered,
+            recovered,
             recent,
             damage,
         } = files::load_at_start(&store, &setup)?;
-        // An empty directory has no vote in the simulator, but it has one by default.
-        recovered.trustworthy |= setup.bug == Some(Bug::EpochWithoutDataVotes) && damage.is_none();
         setup.peer.is_untrusted = !recovered.trustworthy;
-        // Write the initial empty snapshot, unless the server has lost its data. An empty snapshot would hide the loss,
-        // because the data directory would look intact at the next startup.
-        if recovered.needs_snapshot && recovered.trustworthy {
+        // With `db.autocreate=false`, an empty snapshot would hide the loss of the data from the next start.
+        if recovered.needs_snapshot && (recovered.trustworthy || setup.autocreates) {
             write_snapshot(&store, &dump(&mut Tree::new(Settings::default())))?;
         }
         let fresh_id = setup.fresh_id.filter(|_| !setup.is_standalone);

@@ -64,7 +64,8 @@ pub(crate) fn one_of<T: Copy>(random: &mut Random, choices: &[T]) -> T {
 pub(crate) fn draw(seed: u64, base: Plan) -> Plan {
     // The run has its own generator, which starts from the seed itself.
     let random = &mut Random::new(!seed);
-    let plan = with_roles(random, base);
+    let autocreates = seed % 7 != 3;
+    let plan = with_roles(random, Plan { autocreates, ..base });
     let plan = with_settings(random, plan);
     let plan = with_load(random, plan);
     let mix = draw_mix(seed, random, &plan);

@@ -239,6 +239,10 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[55_376]),
         // The check of dead sessions missed a jump of an observer master's clock, and a pause during a handshake.
         ("swarm", &[593_142_063, 593_123_915]),
+        // A Java leader that was cut off went on serving, because it counted a learner that was still joining.
+        ("swarm", &[720_036_137]),
+        // Voters that had served an empty tree backed the holder of the data in one election only.
+        ("disasters", &[710_001_804, 710_002_144]),
         // A burst of late reports made an active session look dead, so it got no grace.
         ("swarm", &[2836]),
         // The last answer on an abandoned connection took the grace from the session's new server.

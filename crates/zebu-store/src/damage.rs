@@ -15,6 +15,8 @@
 //!
 //! The file `zebu.accept-loss` tells the next start to continue with what can be read instead ([`Store::salvage`]).
 //! With the contents `copy <zxid>`, a server has left it for itself, and it covers only a history that ends there.
+//!
+//! The file `zebu.awaited` says that voters without data wait for a missing one, whose loss an operator may accept here.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -24,7 +26,9 @@ use zebu_proto::{Epoch, Zxid};
 
 use crate::disk::is_out_of_space;
 use crate::epoch::LAST_EPOCH;
-use crate::layout::{ACCEPT_LOSS_FILE, DAMAGED_FILE, EXPECTED_LOG_FILE, LOCK_FILE, REFILLING_FILE, VERSION_DIR};
+use crate::layout::{
+    ACCEPT_LOSS_FILE, AWAITED_FILE, DAMAGED_FILE, EXPECTED_LOG_FILE, LOCK_FILE, REFILLING_FILE, VERSION_DIR,
+};
 use crate::log::LogFileReader;
 use crate::set_aside::Disposal;
 use crate::store::{Shared, read_text};
@@ -145,6 +149,12 @@ pub fn noted_damage(disk: &dyn Disk, data_dir: &Path) -> Result<Option<String>, 
     Ok(Marker::read(disk, &data_dir.join(VERSION_DIR))?.map(|marker| marker.description))
 }
 
+/// Returns whether the member with this `dataDir` has called [`Store::await_decision`]. Meant for tools.
+#[must_use]
+pub fn is_decision_awaited(data_dir: &Path) -> bool {
+    data_dir.join(VERSION_DIR).join(AWAITED_FILE).exists()
+}
+
 impl Shared {
     fn repair(&self) -> MutexGuard<'_, Option<Marker>> {
         self.repair.lock().unwrap_or_else(PoisonError::into_inner)
@@ -233,7 +243,7 @@ impl Shared {
 
     /// Removes the marker, and an operator's answer to it.
     pub(crate) fn forget_damage(&self) -> Result<(), StoreError> {
-        self.remove_notes(&[ACCEPT_LOSS_FILE, DAMAGED_FILE])?;
+        self.remove_notes(&[ACCEPT_LOSS_FILE, AWAITED_FILE, DAMAGED_FILE])?;
         *self.repair() = None;
         Ok(())
     }
@@ -382,6 +392,23 @@ impl Store {
         // An operator's file may belong to another user.
         let text = || read_text(&*shared.disk, &path).ok().flatten().unwrap_or_default();
         Ok(shared.exists(&path)?.then(|| AcceptedLoss::parse(&text())))
+    }
+
+    /// Notes that an operator may have to accept the loss of another voter here.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn await_decision(&self) -> Result<(), StoreError> {
+        let shared = self.shared();
+        shared.write_whole(&shared.snapshot_dir, AWAITED_FILE, b"")
+    }
+
+    /// Removes that note, and a decision that no restart has carried out. It must not cover later damage.
+    ///
+    /// # Errors
+    /// If the disk fails.
+    pub fn withdraw_decision(&self) -> Result<(), StoreError> {
+        self.shared().remove_notes(&[ACCEPT_LOSS_FILE, AWAITED_FILE])
     }
 
     /// Records [`AcceptedLoss::AfterCopy`], so that a restart completes what follows.

@@ -45,6 +45,8 @@ pub const IDENTITY_FILE: &str = "zebu.ensemble";
 pub(crate) const DAMAGED_FILE: &str = "zebu.damaged";
 /// File by which an operator accepts the loss of damaged data. See `damage.rs`.
 pub(crate) const ACCEPT_LOSS_FILE: &str = "zebu.accept-loss";
+/// Marker file that lets an operator accept a loss on a running server without damage. See `damage.rs`.
+pub(crate) const AWAITED_FILE: &str = "zebu.awaited";
 
 const LOG_PREFIX: &str = "log.";
 const SNAPSHOT_PREFIX: &str = "snapshot.";

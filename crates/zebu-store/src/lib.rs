@@ -14,10 +14,10 @@
 //! | `version-2/zebu.lock`, in both directories | locked while a store is open | [`Store::open`] |
 //! | `<dataLogDir>/version-2/zebu.newest` | name of the newest log file that zebu created | `log/newest.rs` |
 //! | `<dataDir>/version-2/zebu.expected` | name of the newest log file that must exist | `log/newest.rs` |
-//! | `<dataDir>/version-2/zebu.refilling` | epoch of the leader that is replacing lost data | [`Store::set_refilling`] |
+//! | `<dataDir>/version-2/zebu.refilling` | the accepted epoch of a member that lacks data | [`Store::set_refilling`] |
 //! | `<dataLogDir>/version-2/cut-from-txns.*` | copies of bytes that recovery removed | [`Cut`] |
 //! | `<dataDir>/version-2/zebu.ensemble` | the identity of the ensemble | [`Store::load_identity`] |
-//! | `<dataDir>/version-2/zebu.{damaged,accept-loss}` | the stage of a repair; an operator's decision | `damage.rs` |
+//! | `<dataDir>/version-2/zebu.{damaged,accept-loss,awaited}` | the stage of a repair; an operator's decision, and the need for one | `damage.rs` |
 //! | `<dataDir>/version-2/zebu.{origin,loss-accepted,standalone}` | what has happened since the server last served | `origin.rs` |
 //! | `<dataDir>/version-2/zebu.set-aside-{offer,request}` | the name of the data; a request to give it up | `set_aside.rs` |
 //! | `version-2/{replaced,damaged}-*`, `version-2/set-aside-*/` | histories that are out of use | [`Replaced`], [`Store::set_aside`] |
@@ -55,7 +55,7 @@ mod snapshot;
 mod store;
 mod truncate;
 
-pub use damage::{AcceptedLoss, REPAIR_REQUESTED, RepairRequest, noted_damage};
+pub use damage::{AcceptedLoss, REPAIR_REQUESTED, RepairRequest, is_decision_awaited, noted_damage};
 pub use disk::{DirEntry, Disk, DiskFile, DiskLock, FileId, RealDisk, SECTOR_BYTES};
 pub use epoch::{EpochFile, Epochs};
 pub use error::{LogDamage, LogProblem, SnapshotProblem, StoreError};

@@ -11,7 +11,7 @@ use crate::store::Shared;
 use crate::{Disk, EpochFile, StoreError, StoreOptions, layout, origin, set_aside};
 
 /// The names of the markers that a server can leave in `version-2`. No other crate spells them.
-pub const MARKER_FILES: [&str; 14] = [
+pub const MARKER_FILES: [&str; 15] = [
     layout::LOCK_FILE,
     layout::NEWEST_LOG_FILE,
     layout::EXPECTED_LOG_FILE,
@@ -19,6 +19,7 @@ pub const MARKER_FILES: [&str; 14] = [
     layout::IDENTITY_FILE,
     layout::DAMAGED_FILE,
     layout::ACCEPT_LOSS_FILE,
+    layout::AWAITED_FILE,
     origin::ORIGIN_FILE,
     origin::LOSS_ACCEPTED_FILE,
     origin::STANDALONE_FILE,

@@ -122,7 +122,7 @@ pub struct Recovered {
     pub needs_snapshot: bool,
     /// Whether the server may vote and lead. If false, it must first receive a leader's state. False in two cases:
     /// - The directory is empty, and a new database is not allowed ([`crate::StoreOptions::auto_create_db`]).
-    /// - The server lost its data, and a leader has restored only part of it ([`Store::set_refilling`]).
+    /// - The server lacks data of which it has heard, or has received only part of it ([`Store::set_refilling`]).
     pub trustworthy: bool,
 }
 
@@ -152,7 +152,7 @@ impl Store {
         let mut recovered = Recovered::default();
         // Remove the `initialize` marker file at every startup, even if there is data. A leftover marker would allow a
         // new database to be created if the data were later lost.
-        let may_start_new = self.may_start_new()?;
+        let is_initialized = self.take_new_database_marker()?;
         self.shared().check_not_damaged(None)?;
         let mut lost = self.load_snapshot(sink, &mut recovered)?;
         let files = self.logs()?;
@@ -212,8 +212,8 @@ impl Store {
         if !(new && self.is_new()) {
             self.sync_files(&log, recovered.snapshot.as_ref())?;
         }
-        let is_refilling = self.review_refill(may_start_new)?;
-        recovered.trustworthy = may_start_new || !new && !is_refilling;
+        let is_refilling = self.review_refill(is_initialized)?;
+        recovered.trustworthy = !is_refilling && (!new || is_initialized || self.options().auto_create_db);
         Ok(recovered)
     }
 
@@ -623,9 +623,8 @@ impl Store {
         self.options().log_dir.join("initialize")
     }
 
-    /// Returns whether an empty directory may become a new database. The `initialize` marker file allows this for a
-    /// single startup.
-    fn may_start_new(&self) -> Result<bool, StoreError> {
+    /// Removes the file `initialize`, which allows a new database for a single startup. Returns whether it was there.
+    fn take_new_database_marker(&self) -> Result<bool, StoreError> {
         let shared = self.shared();
         let marker = self.new_database_marker();
         let take = || {
@@ -638,8 +637,7 @@ impl Store {
             }
             Ok(marked)
         };
-        let marked = take().map_err(|error| StoreError::io("remove", &marker, error))?;
-        Ok(marked || self.options().auto_create_db)
+        take().map_err(|error| StoreError::io("remove", &marker, error))
     }
 }
 

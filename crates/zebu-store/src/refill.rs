@@ -1,11 +1,11 @@
 //! Prevents a server that has lost its data from voting until a leader has sent it a full copy.
 //!
-//! While the data directory is empty, the server knows that it must not vote. Once the leader's snapshot is installed,
-//! however, the directory looks normal, even though the later transactions and the leader's epoch are still missing. A
-//! server that restarted at this point and voted could help elect a leader with an outdated history.
+//! An empty directory looks like that of a new server. Once the leader's snapshot is installed, it looks normal, even
+//! though the later transactions and the leader's epoch are still missing. A server that restarted at either point and
+//! voted could help elect a leader with an outdated history.
 //!
-//! To prevent this, the server keeps a marker file, `zebu.refilling`, until the copy is complete. The marker holds the
-//! epoch of the leader that is sending the data.
+//! To prevent this, the server keeps a marker file, `zebu.refilling`, from when it hears of data until its copy is
+//! complete. The marker holds the last epoch that the server has accepted.
 //!
 //! A Java server that takes over the directory finishes the copy without removing the marker. It writes `currentEpoch`
 //! when it has synchronized, so a higher epoch there makes the marker obsolete. The same epoch does not: zebu has to
@@ -70,9 +70,8 @@ impl Shared {
 }
 
 impl Store {
-    /// Durably records that this server has lost its data, and that the leader of `epoch` is now sending a full copy.
-    /// Pass `None` once the copy is complete, which also ends a repair. Until then, [`Store::recover`] reports the data as
-    /// untrustworthy, unless `db.autocreate` or the `initialize` file allows a new database.
+    /// Durably records that this server, which has accepted `epoch`, needs a full copy of a leader's data. Pass `None` once
+    /// the copy is complete, which also ends a repair. Until then, [`Store::recover`] reports the data as untrustworthy.
     ///
     /// # Errors
     /// If the disk fails.
@@ -110,15 +109,20 @@ impl Store {
     ///
     /// Deletes the marker and returns `false` in two cases:
     /// - A Java server has finished the copy.
-    /// - The operator allows a new database, through `db.autocreate` or the `initialize` file. The caller indicates
-    ///   this by setting `is_vouched_for`.
-    pub(crate) fn review_refill(&self, is_vouched_for: bool) -> Result<bool, StoreError> {
-        let shared = self.shared();
-        let is_partial = !is_vouched_for && is_partly_refilled(&*shared.disk, self.options())?;
+    /// - The server is no member. With `db.autocreate=false`, the file `initialize` decides instead.
+    pub(crate) fn review_refill(&self, is_initialized: bool) -> Result<bool, StoreError> {
+        let (shared, options) = (self.shared(), self.options());
+        // Some images create `initialize` at every start, which has no meaning by default.
+        let is_vouched_for = match options.auto_create_db {
+            true => !options.is_member,
+            false => is_initialized,
+        };
+        let is_partial = !is_vouched_for && is_partly_refilled(&*shared.disk, options)?;
         if !is_partial && shared.has_refill_marker()? {
             self.set_refilling(None)?;
         }
-        let is_empty = !is_vouched_for && self.snapshots()?.is_empty() && self.logs()?.is_empty();
+        let may_be_new = is_initialized || options.auto_create_db;
+        let is_empty = !may_be_new && self.snapshots()?.is_empty() && self.logs()?.is_empty();
         shared.awaits_refill.store(is_partial || is_empty, Relaxed);
         Ok(is_partial)
     }

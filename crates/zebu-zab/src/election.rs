@@ -294,7 +294,10 @@ impl Election {
             self.own_vote()
         };
         let reluctance = self.begin_reluctance();
-        let has_candidate = first != Vote::NONE && reluctance == Reluctance::None;
+        // Java answers a looking server only if that is in an earlier round. A server without data needs those answers.
+        let lacks_data =
+            standing.last_zxid == NO_HISTORY || standing.last_zxid == Zxid::ZERO && self.bar.excludes(&first);
+        let has_candidate = first != Vote::NONE && reluctance == Reluctance::None && !lacks_data;
         self.round = if has_candidate { self.round + 1 } else { 0 };
         self.looking = Some(Looking {
             proposal: first,

@@ -43,8 +43,10 @@ pub enum Files {
         /// A transaction that a leader has failed to show, or zero if the leader belonged to another ensemble.
         lacked: Option<Zxid>,
     },
-    /// A leader has yet to send the data, or the rest of it (`db.autocreate=false`).
+    /// A leader has yet to send the data, or the rest of it.
     Unfilled {
+        /// Whether the member may vote for the best history of all voters. `db.autocreate=false` forbids that.
+        has_vote: bool,
         /// Whether the tree proves that some transaction was committed.
         has_commit: bool,
     },
@@ -52,7 +54,7 @@ pub enum Files {
     Damaged(Remains),
     /// An operator has given them up.
     SetAside {
-        /// Whether the member may vote for a server that has data.
+        /// Whether the member may vote for the best history of all voters.
         has_vote: bool,
     },
 }
@@ -93,8 +95,8 @@ pub(crate) struct Past {
     pub(crate) is_copy: bool,
     pub(crate) has_accepted_loss: bool,
     pub(crate) has_commit: bool,
-    /// See [`Files::SetAside`].
-    pub(crate) has_vote_without_data: bool,
+    /// See [`Files::Unfilled`] and [`Files::SetAside`].
+    pub(crate) may_vote_without_data: bool,
     pub(crate) standalone_after: Option<Zxid>,
 }
 

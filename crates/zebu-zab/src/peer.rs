@@ -7,6 +7,7 @@ mod belonging;
 mod configuration;
 mod dispute;
 mod electing;
+mod emptied;
 mod handover;
 mod joining;
 mod learning;
@@ -27,6 +28,7 @@ use self::belonging::Belonging;
 pub use self::belonging::{IdentityEffect, IdentityRule};
 use self::dispute::Dispute;
 pub use self::dispute::Standoff;
+use self::emptied::Emptied;
 use self::loss::Loss;
 use self::repair::Repair;
 pub use self::repair::RepairRule;
@@ -76,6 +78,8 @@ pub enum Effect {
     AcceptLoss,
     /// Durably remove the markers of what has happened to the files, because this server is about to serve.
     ForgetPast,
+    /// Durably record that this server, which has accepted this epoch, lacks data. `None` removes that record.
+    SaveRefilling(Option<Epoch>),
     /// Open the quorum port, because this server may become the leader.
     OpenQuorumPort,
     /// Reload the list of election peers from [`Members::known`], because another server has reported a newer
@@ -129,6 +133,7 @@ pub struct Peer {
     is_untrusted: bool,
     repair: Repair,
     loss: Loss,
+    emptied: Emptied,
     reads_log: bool,
     /// The interval between pings to learners.
     ping_ms: u64,
@@ -236,6 +241,7 @@ impl Peer {
             doubts_tree: false,
             repair: Repair::default(),
             loss: Loss::default(),
+            emptied: Emptied::default(),
             leader_outputs: Vec::new(),
             learner_outputs: Vec::new(),
             #[cfg(feature = "faults")]
@@ -462,7 +468,7 @@ impl Peer {
         // A server that may have lost data is trusted again once it has stored the leader's whole history. Saving the
         // epoch is not always the last step: transactions from the new epoch are logged afterwards.
         if self.as_learner().is_some_and(Learner::has_stored_history) {
-            self.is_untrusted = false;
+            (self.is_untrusted, self.loss.past.may_vote_without_data) = (false, false);
             self.repair.end();
         }
     }

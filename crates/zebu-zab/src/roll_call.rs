@@ -9,6 +9,7 @@ use zebu_proto::quorum::{EnsembleId, EnsembleIdentity, Firmness, Inventory, Noti
 use zebu_proto::{Epoch, Millis, Sid, Zxid};
 
 use crate::evidence::is_foreign;
+use crate::history::NO_HISTORY;
 
 /// A server that connects first repeats its last notification, however old that is. What it sends this much later is
 /// its present state.
@@ -30,6 +31,12 @@ pub(crate) const fn rank(inventory: &Inventory) -> Rank {
     (inventory.current_epoch, inventory.last_zxid)
 }
 
+/// Rule 11: returns whether a candidate has transactions, or has been in an epoch of which a server knows nothing. A voter
+/// that has stopped before the first transaction shows only its epoch.
+pub(crate) fn shows_history(vote: &Vote, accepted: Epoch) -> bool {
+    vote.zxid > Zxid::ZERO || vote.peer_epoch > i64::from(accepted.0)
+}
+
 /// The candidates that a server does not elect, because it knows of better data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Bar {
@@ -48,6 +55,15 @@ impl Bar {
             Self::Empty => vote.zxid == Zxid::ZERO,
             Self::Below((epoch, zxid)) => (vote.peer_epoch, vote.zxid) < (i64::from(epoch.0), zxid),
         }
+    }
+
+    pub(crate) fn excludes_rank(self, (epoch, zxid): Rank) -> bool {
+        let (leader, peer_epoch) = (Sid(0), i64::from(epoch.0));
+        self.excludes(&Vote {
+            leader,
+            zxid,
+            peer_epoch,
+        })
     }
 }
 
@@ -172,6 +188,24 @@ impl Answer {
         !self.is_superseded || self.leader.is_none() && now.since(self.at) < JUST_HEARD_MS
     }
 
+    /// Returns whether the voter is known to have no leader now.
+    fn is_waiting(&self, now: Millis) -> bool {
+        let is_looking = match self.holder {
+            Some(holder) => holder.data.is_looking,
+            // Only its vote shows what Java has.
+            None => self.vote != Vote::NONE,
+        };
+        is_looking && self.leader.is_none() && self.is_current && now.since(self.at) < HEARD_MS
+    }
+
+    /// Returns the history for which the voter vouches. Java names the best that it has heard of.
+    fn vouched_rank(&self) -> Option<Rank> {
+        match self.holder {
+            Some(Holder { data, .. }) => data.can_vote.then(|| rank(&data)),
+            None => Some((Epoch(self.vote.peer_epoch.try_into().ok()?), self.vote.zxid)),
+        }
+    }
+
     /// Rules 3 and 4: returns what this voter's data says against empty candidates.
     fn bar(&self) -> Bar {
         let has_data = self.last_zxid > Zxid::ZERO && self.last_zxid.counter() != 0;
@@ -260,7 +294,7 @@ impl RollCall {
 
     /// Returns the zebu voters of this election that have committed data.
     fn with_commits(&self, voters: &BTreeSet<Sid>, now: Millis) -> impl Iterator<Item = (Holder, &Answer)> + Clone {
-        let answers = voters.iter().filter_map(|sid| self.answers.get(sid));
+        let answers = self.answers_of(voters);
         let counted = answers.filter(move |answer| answer.is_of_this_election(now) && answer.bar() == Bar::Empty);
         counted.filter_map(|answer| Some((answer.holder?, answer)))
     }
@@ -337,6 +371,57 @@ impl RollCall {
         let with_data = answers.filter(|(_, answer)| answer.bar() != Bar::None);
         let (sid, best) = with_data.max_by_key(|(_, answer)| (answer.bar() == Bar::Empty, answer.last_zxid))?;
         Some((sid, best.bar()))
+    }
+
+    fn answers_of(&self, voters: &BTreeSet<Sid>) -> impl Iterator<Item = &Answer> + Clone {
+        voters.iter().filter_map(|sid| self.answers.get(sid))
+    }
+
+    /// Rule 11: returns whether one of `voters` has shown that an ensemble exists. See [`shows_history`].
+    pub(crate) fn shows_history(&self, voters: &BTreeSet<Sid>, accepted: Epoch) -> bool {
+        self.answers_of(voters).any(|answer| {
+            let has_later_epoch = answer.holder.is_some_and(|holder| holder.data.current_epoch > accepted);
+            answer.bar() != Bar::None || has_later_epoch || shows_history(&answer.vote, accepted)
+        })
+    }
+
+    /// Returns whether one of `voters` has a firm identity other than `id`.
+    pub(crate) fn has_other_ensemble(&self, voters: &BTreeSet<Sid>, id: Option<EnsembleId>) -> bool {
+        let mut holders = self.answers_of(voters).filter_map(|answer| answer.holder);
+        holders.any(|holder| holder.identity.is_firm() && Some(holder.identity.id) != id)
+    }
+
+    pub(crate) fn is_waiting(&self, sid: Sid, now: Millis) -> bool {
+        self.answers.get(&sid).is_some_and(|answer| answer.is_waiting(now))
+    }
+
+    /// Rule 11: returns the best history among `voters`, if all of them wait for a leader. Once an operator has accepted a
+    /// loss on one of them, those that do not answer are given up.
+    pub(crate) fn best_of_waiting(&self, voters: &BTreeSet<Sid>, now: Millis) -> Option<Rank> {
+        let waiting = self.answers_of(voters).filter(|answer| answer.is_waiting(now));
+        let has_accepted_loss = |answer: &Answer| answer.holder.is_some_and(|holder| holder.data.has_accepted_loss);
+        let are_enough = waiting.clone().count() == voters.len() || waiting.clone().any(has_accepted_loss);
+        are_enough.then(|| waiting.filter_map(Answer::vouched_rank).max().unwrap_or_default())
+    }
+
+    /// Returns whether a voter has just said that it leads with a history that ranks below `least`.
+    pub(crate) fn has_leader_below(&self, least: Rank, now: Millis) -> bool {
+        self.answers.iter().any(|(sid, answer)| {
+            answer.leader == Some(*sid) && now.since(answer.at) < HEARD_MS && Bar::Below(least).excludes(&answer.vote)
+        })
+    }
+
+    /// Returns whether a voter has just said that it is empty, and does not vote.
+    pub(crate) fn has_unfilled_voter(&self, now: Millis) -> bool {
+        self.recent(now).any(|(_, holder)| self.is_unfilled(holder.sid))
+    }
+
+    /// Returns whether `sid` has last said that it is empty, and does not vote.
+    pub(crate) fn is_unfilled(&self, sid: Sid) -> bool {
+        self.answers.get(&sid).is_some_and(|answer| {
+            let would_vote = answer.holder.is_some_and(|holder| holder.data.can_vote);
+            answer.vote.zxid == NO_HISTORY && would_vote && !answer.is_gone
+        })
     }
 
     /// Returns whether `sid` has said that it has no transaction.

@@ -10,8 +10,8 @@ use std::process::ExitCode;
 
 use clap::Args;
 use zebu_store::{
-    Disk as _, EpochFile, RealDisk, RepairRequest, VERSION_DIR, list_logs, list_snapshots, noted_damage,
-    request_set_aside,
+    Disk as _, EpochFile, RealDisk, RepairRequest, VERSION_DIR, is_decision_awaited, list_logs, list_snapshots,
+    noted_damage, request_set_aside,
 };
 
 use crate::common::exit_codes;
@@ -19,9 +19,9 @@ use crate::common::processes::is_in_use;
 
 /// Make a member copy the leader's data at its next start, or let the member start with damaged data.
 ///
-/// You normally do not need this command for damaged files, because a member repairs those by itself. Use the command
-/// for a member that has a new disk, or whose data differs from the leader's. After its next start, that member does
-/// not vote until a leader has sent it all data.
+/// You do not need this command for damaged files or a new disk, because a member repairs those by itself. Use the
+/// command for a member whose disk was rolled back, or whose data differs from the leader's. After its next start, that
+/// member does not vote until a leader has sent it all data.
 ///
 /// The command only writes a repair request into the data directory. Restart the server to carry out the repair. The
 /// server keeps its old files in the data directory, under the names version-2/damaged-*. If you give --set-aside, the
@@ -34,10 +34,9 @@ use crate::common::processes::is_in_use;
 pub(crate) struct Repair {
     /// The server's data directory (dataDir), or its subfolder `version-2`.
     data_dir: PathBuf,
-    /// Let the server start and vote with the readable part of its damaged data. You can lose writes, even if they were
-    /// reported as successful. Use this option for a standalone server, or if the undamaged members are too few to form
-    /// a quorum. If all voters are running, use the option on one member only. Run `zebu status` to find the damaged
-    /// member that can read the most data, and choose that member.
+    /// Let the server start and vote with the data that it can read, and let emptied members vote without the missing
+    /// ones. You can lose writes, even if they were reported as successful. Use this option for a standalone server, or
+    /// if the members with intact data are too few to form a quorum. Use it on the member that `zebu status` names.
     #[arg(long)]
     accept_loss: bool,
     /// Use this option after a split brain, in which two groups of members have accepted different writes. The member
@@ -104,17 +103,23 @@ impl Repair {
             ));
         }
         // In a running server, a request would wait for damage that nobody has judged.
-        if damage.is_none() && is_in_use(&dir) {
+        let is_awaited = is_decision_awaited(&dir);
+        if damage.is_none() && !is_awaited && is_in_use(&dir) {
             return Err(io::Error::other(
-                "its server is running, and has found no damage; use the damaged member that can read the most",
+                "its server is running, has found no damage, and waits for no lost voter; use the member that zebu status \
+                 names. If that is this one, stop it first",
             ));
         }
         create(RepairRequest::AcceptLoss, &dir)?;
         let found = damage
             .map(|text| format!("The server has noted: {text}.\n"))
             .unwrap_or_default();
+        let effect = match is_awaited {
+            true => "After its next start, the voters without data no longer wait for the missing ones",
+            false => "If its next start finds damage, it continues with what it can read",
+        };
         Ok(format!(
-            "{found}If its next start finds damage, it continues with what it can read. Restart it now, or remove {} to take \
+            "{found}{effect}. Restart it now, or remove {} to take \
              this back.",
             RepairRequest::AcceptLoss.path(&dir).display()
         ))

@@ -105,6 +105,22 @@ test_damaged_voter_accepts_its_loss_once_the_other_data_is_set_aside() {
   all_have_the_data 1 2 3
 }
 
+test_survivor_fills_an_emptied_voter_once_the_third_is_given_up() {
+  launch_three
+  soon zebu put /kept 1
+  all_have_the_data 1 2 3
+  advises 'waits for no lost voter' zebu repair --accept-loss 1
+  halt 2
+  halt 3
+  rm -r 2/version-2
+  launch 2
+  soon advises "wait to hear all others.*go to $ZEBU_SERVER, run (zebu repair --accept-loss) DATADIR" zebu status "$ZEBU_SERVER"
+  ${BASH_REMATCH[1]} 1
+  halt 1
+  launch 1
+  all_have_the_data 1 2
+}
+
 test_lost_quorum_is_restored_from_the_survivor() {
   launch_three
   soon zebu put /kept 1
@@ -198,7 +214,7 @@ test_empty_members_begin_without_the_voter_that_has_data() {
   launch 1
   for id in 2 3; do
     launch $id
-    soon advises 'Only to begin without its data, stop it and restart the empty servers' cat $id.log
+    soon advises 'this server lacks data' cat $id.log
   done
   for id in 1 2 3; do halt $id; done
   launch 2
@@ -229,14 +245,15 @@ test_ensemble_is_rebuilt_from_a_voter_of_weight_0() {
   rm -r {2,3}/version-2
   for id in 2 3; do
     launch $id
-    soon advises 'has heard a voter with data' cat $id.log
+    soon advises 'this server lacks data' cat $id.log
   done
   soon advises 'only voters of weight 0 have data.*rebuild the ensemble from their data' zebu status "$ZEBU_SERVER"
   rebuild_from 1
 }
 
-test_ensemble_is_rebuilt_from_an_observer() {
-  local observer=127.0.0.2:$PORT
+# Starts the members 1 to 3, and member 4 at the address $observer.
+launch_with_observer() {
+  observer=127.0.0.2:$PORT
   launch_three "server.4=127.0.0.2:$((PORT + 3)):$((PORT + 6)):observer;$observer"
   mkdir 4
   echo 4 >4/myid
@@ -245,6 +262,23 @@ test_ensemble_is_rebuilt_from_an_observer() {
   # A member that joins later would not have /kept in its log.
   for server in 127.0.0.1:{$PORT,$((PORT + 1)),$((PORT + 2))} "$observer"; do soon zebu ls -s "$server" /; done
   soon zebu put /kept 1
+}
+
+test_observer_counts_before_a_missing_voter_is_given_up() {
+  launch_with_observer
+  all_have_the_data 1
+  halt 1
+  soon zebu put -s "$observer" /later 2
+  halt 2
+  halt 3
+  rm -r 2/version-2
+  launch 1
+  launch 2
+  soon advises "wait to hear all others.*rebuild the ensemble from the observer $observer" zebu status "$ZEBU_SERVER,$observer"
+}
+
+test_ensemble_is_rebuilt_from_an_observer() {
+  launch_with_observer
   soon zebu put /later 2
   all_have_the_data 1 2 3
   soon prints 2 zebu get -s "$observer" /later

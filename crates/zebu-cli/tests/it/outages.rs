@@ -189,7 +189,9 @@ fn check_no_empty_reads(autocreate: &str) {
     }
     (0..2).for_each(|index| fs::remove_dir_all(members.data(index).join("version-2")).unwrap());
     members.run(0);
-    members.until_status(&members.all(), |it| it.to_string().contains("read-only"));
+    let serves_reads = autocreate == "true";
+    let awaited = if serves_reads { "read-only" } else { "lacks data" };
+    members.until_status(&members.all(), |it| it.to_string().contains(awaited));
     members.run(2);
     members.until_status(&members.all(), |it| !it.to_string().contains("read-only"));
     members.run(1);
@@ -275,7 +277,7 @@ fn empty_voter_makes_no_quorum_for_an_old_member_against_a_damaged_one() {
 }
 
 #[test]
-fn refusing_member_fills_an_emptied_voter_without_the_third_only_after_a_restart() {
+fn refusing_member_fills_an_emptied_voter_without_the_third_only_after_its_loss_is_accepted() {
     let mut members = containers(3);
     members.kill(0);
     (1..3).for_each(|index| wipe(&mut members, index));
@@ -295,6 +297,8 @@ fn refusing_member_fills_an_emptied_voter_without_the_third_only_after_a_restart
     );
     members.kill(0);
     members.run(0);
+    first_problem(&members, "--accept-loss");
+    accept_loss(&mut members, 0);
     assert_kept(&members, 1);
 }
 

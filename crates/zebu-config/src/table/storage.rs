@@ -170,7 +170,7 @@ pub(super) static KEYS: &[Key] = &[
     })
     .about("true: missing data directories are created"),
     flag("db.autocreate", Prefixed, |d, on| d.config.storage.db_autocreate = on)
-        .about("true: a member of an ensemble may start with an empty tree if it finds no data in its data directory"),
+        .about("true: a quorum of empty members that hears of no data founds a new ensemble"),
     used(
         "autopurge.snapRetainCount",
         FileOnly,

@@ -163,6 +163,8 @@ impl<O: Outside> Member<O> {
     ) -> Result<(), Stopped> {
         match message {
             LeaderMessage::NewLeader { epoch, .. } => self.moves.join(epoch, self.duty.promise()),
+            LeaderMessage::Diff { .. } => self.await_first_digest(self.peer.own().last_zxid),
+            LeaderMessage::Trunc { zxid } => self.await_first_digest(zxid),
             LeaderMessage::Ending { session } => {
                 self.node.session_is_ending(session);
                 self.send_to_zebu_learners(out, &message);
@@ -324,6 +326,9 @@ impl<O: Outside> Member<O> {
             }
             LearnerEffect::Serve(epoch) => {
                 self.apply_log(out, None)?;
+                if self.rejects_diff(out) {
+                    return Ok(());
+                }
                 let role = match self.peer.is_observer() {
                     true => MemberRole::Observer,
                     false => MemberRole::Follower,

@@ -506,6 +506,11 @@ impl<O: Outside> Member<O> {
             self.commit(out)?;
         }
         self.watch_trees(out);
+        if self.rejects_diff(out) {
+            self.ask_peer(out, |_, _, _| {})?;
+            self.make_durable(out)?;
+            self.look_when_settled(out)?;
+        }
         debug_assert!(
             self.duty.learners().all(|(id, _)| self.peer.has_learner(*id)),
             "the record of a learner ends with its link"
@@ -662,6 +667,7 @@ impl<O: Outside> Member<O> {
         match effect {
             Effect::Notify(outgoing) => self.notify(out, &outgoing),
             Effect::ForgetPast => return out.forget_past(),
+            Effect::SaveRefilling(epoch) => return out.save_refilling(epoch),
             Effect::Lead(effect) => return self.lead(out, effect),
             Effect::Learn(effect) => return self.learn(out, effect),
             Effect::Identity(effect) => return self.keep_identity(out, effect),

@@ -1,6 +1,7 @@
 //! Compares this server's tree with those of the others, and acts on the result.
 
-use zebu_node::{Host, NodeRole, Stopped};
+use zebu_node::{FirstDigest, Host, NodeRole, Stopped};
+use zebu_proto::Zxid;
 use zebu_proto::quorum::{Capability, LearnerMessage, Signal, TreeReport, TreeSignal};
 use zebu_tree::{Divergence, Verdict};
 use zebu_zab::{LearnerId, Peer};
@@ -27,6 +28,7 @@ impl<O: Outside> Member<O> {
     /// Forgets the mismatches so far, because the tree was confirmed or replaced.
     pub(super) fn clear_tree(&mut self, out: &mut O) {
         self.own_tree.clear(self.node.divergences().0);
+        *self.node.first_digest() = FirstDigest::Fits;
         note_verdict(out, Verdict::Equal);
     }
 
@@ -127,6 +129,30 @@ impl<O: Outside> Member<O> {
     }
 
     // Learners.
+
+    /// Notes that the leader continues this server's history after `last`. A Java leader goes by that number alone, so only
+    /// the next digest shows whether it has the same history.
+    pub(super) fn await_first_digest(&mut self, last: Zxid) {
+        let first = self.node.first_digest();
+        if !matches!(first, FirstDigest::Differs(_)) {
+            *first = FirstDigest::AwaitedAfter(last);
+        }
+    }
+
+    /// Asks a Java leader for its tree, once, if the first digest after its DIFF has differed. Returns whether it does.
+    pub(super) fn rejects_diff(&mut self, out: &mut O) -> bool {
+        let FirstDigest::Differs(zxid) = *self.node.first_digest() else {
+            return false;
+        };
+        let is_learner = self.peer.as_learner().is_some() && self.peer.established().is_some();
+        let follows_java = is_learner && self.contact.is_some() && !self.duty.has_zebu_leader();
+        let rejects = follows_java && self.own_tree.may_be_repaired(self.faults);
+        if rejects {
+            out.note(Event::Tree(TreeFinding::DiffersFromJava(zxid)));
+            self.follow_up(out, |peer, _, effects| peer.ask_for_tree(effects));
+        }
+        rejects
+    }
 
     fn tree_answer(&self) -> Option<TreeReport> {
         self.duty.leader()?.tree_answer

@@ -94,11 +94,17 @@ impl Sample {
         }
     }
 
+    /// A member's tree may lack znodes, and need a repair. So only standalone histories are held to their deletions, and
+    /// trees that have nothing else to show their past, as with unused locks.
+    fn vouches_for_deletions(&self, path: &str, pzxid: Zxid, children: usize) -> bool {
+        let is_standalones = self.owed.epoch() == Epoch(0) || self.standalone_after.is_some_and(|after| after < pzxid);
+        is_standalones || (path, children) == ("/", 1)
+    }
+
     /// Compares the sample with a tree that has all transactions up to `at`, and may show parts of later ones.
     pub(crate) fn compare(&self, leaders: &Tree, at: Zxid) -> Ancestry {
         let is_owed = |zxid: Zxid| Zxid::ZERO < zxid && zxid <= self.owed.min(at);
         let (mut newest_shared, mut is_related, mut has_all_acls) = (Zxid::ZERO, false, true);
-        let is_standalones = |zxid: Zxid| self.standalone_after.is_some_and(|after| after < zxid);
         let mut gone = BTreeMap::<&str, (usize, Zxid)>::new();
         // Children come before their parent.
         for (
@@ -129,11 +135,10 @@ impl Sample {
                     .filter(|(_, child)| child.stat().ephemeral_owner == 0)
                     .count()
             };
-            // Only standalone histories are held to their deletions: a member's tree may lack znodes, and need a repair.
             let has_fewer_deletions = || {
                 let created_since = usize::try_from(i64::from(theirs.cversion) - i64::from(ours.cversion));
                 let lost = gone.get(path.as_str()).map_or(0, |(count, _)| *count);
-                (self.owed.epoch() == Epoch(0) || is_standalones(ours.pzxid))
+                self.vouches_for_deletions(path, ours.pzxid, *children)
                     && created_since.is_ok_and(|created| lasting() + lost > children + created)
             };
             if is_owed(ours.pzxid)

@@ -179,6 +179,7 @@ impl<C: Connection> Node<C> {
         let is_own = matches!(self.duty, Duty::Deciding(_));
         if !is_own {
             replica.tree.note_verdict(verdict);
+            digests.note_verdict(zxid, verdict);
         }
         if let Verdict::Different(divergence) = verdict {
             // The tree's digest (checksum) differs from the one recorded in the transaction. If this server created the

@@ -1,7 +1,7 @@
 //! Checks the tree against the digests carried by transactions.
 
 use zebu_proto::Zxid;
-use zebu_tree::Divergence;
+use zebu_tree::{Divergence, Verdict};
 
 /// Sentinel for `Digests::from` that turns off digest checks while the tree is fuzzy.
 ///
@@ -18,6 +18,19 @@ pub(super) struct Digests {
     /// replayed from the log.
     pub(super) divergences: u64,
     pub(super) last_divergence: Option<Divergence>,
+    pub(super) first: FirstDigest,
+}
+
+/// What the first digest after a leader's DIFF shows about the tree that the DIFF continues.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum FirstDigest {
+    /// It was equal, or nobody has asked.
+    #[default]
+    Fits,
+    /// No digest after this transaction has been compared yet.
+    AwaitedAfter(Zxid),
+    /// It has differed at this transaction.
+    Differs(Zxid),
 }
 
 pub(super) const fn digests_from(is_fuzzy: bool) -> Zxid {
@@ -41,6 +54,16 @@ impl Digests {
     pub(super) fn trust_from(&mut self, zxid: Zxid) {
         if self.from == FUZZY {
             self.from = zxid;
+        }
+    }
+
+    pub(super) fn note_verdict(&mut self, zxid: Zxid, verdict: Verdict) {
+        if matches!(self.first, FirstDigest::AwaitedAfter(last) if last < zxid) {
+            self.first = match verdict {
+                Verdict::Equal => FirstDigest::Fits,
+                Verdict::Different(_) => FirstDigest::Differs(zxid),
+                Verdict::Incomparable => self.first,
+            };
         }
     }
 

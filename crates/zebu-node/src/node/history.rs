@@ -81,6 +81,7 @@ impl History {
                 from: digests_from(replayed.is_fuzzy),
                 divergences: replayed.divergences,
                 last_divergence: replayed.first,
+                first: super::digests::FirstDigest::Fits,
             },
             begun: Zxid::ZERO,
         }

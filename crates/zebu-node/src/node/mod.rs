@@ -47,7 +47,7 @@ pub(crate) mod confirming;
 mod connect;
 mod copies;
 mod deciding;
-mod digests;
+pub(crate) mod digests;
 pub(crate) mod eviction;
 pub(crate) mod forwarded;
 mod history;
@@ -500,6 +500,11 @@ impl<C: Connection> Node<C> {
     pub const fn divergences(&self) -> (u64, Option<Divergence>) {
         let digests = &self.common.history.digests;
         (digests.divergences, digests.last_divergence)
+    }
+
+    /// Lets the driver ask for the verdict of the next digest, and read it.
+    pub const fn first_digest(&mut self) -> &mut digests::FirstDigest {
+        &mut self.common.history.digests.first
     }
 
     /// Takes the batch of transactions that are waiting to be logged. The caller supplies an empty batch in exchange,

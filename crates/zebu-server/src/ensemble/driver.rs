@@ -93,6 +93,7 @@ impl Driver for EnsembleDriver {
         // Now that the urgent work is done, send deferred transactions to observers. Deferring them delays no replies,
         // because it is done only for observers that have not forwarded a request recently.
         self.outside.links.learners.take_turns(now);
+        self.outside.journal.watch_data(&shared, self.member.peer());
         if due <= now {
             self.outside.journal.report_unserved(&shared, self.member.peer());
             publish(&self.member, &mut self.outside);

@@ -10,6 +10,7 @@ use zebu_zab::{Peer, RoleEnd};
 use super::unserved::{self, OutageReport, Unserved};
 use super::{other_history, repair};
 use crate::ops::report::ids;
+use crate::state::links::leader_stats::{AWAITS_DATA, AWAITS_DATA_REMEDY};
 use crate::state::shared::{ServerRole, Shared};
 
 const LOG_TARGET: &str = "zebu_server::ensemble::journal";
@@ -21,6 +22,8 @@ pub(super) struct Journal {
     looking_since: Option<Millis>,
     /// The current service outage; `None` while this server is serving clients.
     unserved: Option<Unserved>,
+    /// Whether `zebu repair --accept-loss` has been allowed during that outage.
+    awaits_decision: bool,
 }
 
 impl Journal {
@@ -30,6 +33,7 @@ impl Journal {
             sid,
             looking_since: None,
             unserved: Some(Unserved::at_start(now)),
+            awaits_decision: false,
         }
     }
 
@@ -60,6 +64,10 @@ impl Journal {
             Event::Serving(epoch) => {
                 shared.ensemble.setbacks.clear();
                 other_history::end(shared);
+                shared.ensemble.leader_stats.awaits_data.store(false, Ordering::Relaxed);
+                if std::mem::take(&mut self.awaits_decision) {
+                    repair::withdraw_decision(shared);
+                }
                 log_service(shared, *epoch);
             }
             Event::Refused { mismatch, is_blank } => other_history::report_mismatch(shared, *mismatch, *is_blank),
@@ -113,6 +121,19 @@ impl Journal {
             Event::UnexpectedAnswer => {
                 tracing::debug!(target: LOG_TARGET, "the leader sent a reply that matches no pending request");
             }
+        }
+    }
+
+    /// Publishes whether voters wait for data. Call this after each turn.
+    pub(super) fn watch_data(&mut self, shared: &Shared, peer: &Peer) {
+        if self.unserved.is_none() {
+            return;
+        }
+        let awaits_data = peer.awaits_data();
+        (shared.ensemble.leader_stats.awaits_data).store(awaits_data, Ordering::Relaxed);
+        if !self.awaits_decision && (awaits_data || peer.is_awaited(shared.clock.mono())) {
+            self.awaits_decision = true;
+            repair::await_decision(shared);
         }
     }
 
@@ -177,8 +198,8 @@ impl Journal {
             Some(_) => unserved.repeat_soon(now),
             None => {}
         }
-        if let Some(voter) = peer.awaited_voter().filter(|_| peer.as_learner().is_none()) {
-            repair::report_awaited(voter);
+        if peer.awaits_data() && peer.as_learner().is_none() {
+            tracing::warn!(target: LOG_TARGET, "{AWAITS_DATA}; {AWAITS_DATA_REMEDY}");
         }
         if let Some((text, remedy)) = shared.loopback_only() {
             tracing::warn!(target: LOG_TARGET, "{text}; {remedy}");

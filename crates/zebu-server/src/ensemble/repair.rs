@@ -1,7 +1,7 @@
 //! What a member says while its data is damaged or its tree is wrong.
 
 use zebu_member::TreeFinding;
-use zebu_proto::{Sid, Zxid};
+use zebu_proto::Zxid;
 use zebu_recovery::{Damage, GivenUp};
 use zebu_store::StoreError;
 use zebu_tree::Settings;
@@ -66,9 +66,17 @@ pub(super) fn start_copy(shared: &Shared, settings: &Settings, last: Zxid) -> Re
     })
 }
 
-/// Logs why an empty member elects no other empty one.
-pub(super) fn report_awaited(voter: Sid) {
-    tracing::warn!(target: LOG_TARGET, %voter, "this server is empty and has heard a voter with data, so it elects no empty server; keep that voter running. Only to begin without its data, stop it and restart the empty servers");
+/// Lets `zebu repair --accept-loss` work while this server runs.
+pub(super) fn await_decision(shared: &Shared) {
+    if let Err(error) = shared.storage.store.await_decision() {
+        tracing::warn!(target: LOG_TARGET, %error, "zebu repair --accept-loss works only when this server is stopped");
+    }
+}
+
+pub(super) fn withdraw_decision(shared: &Shared) {
+    if let Err(error) = shared.storage.store.withdraw_decision() {
+        tracing::warn!(target: LOG_TARGET, %error, "no loss needs to be accepted any more; remove this file");
+    }
 }
 
 /// Logs that the damage has outlasted an ordinary election. Returns whether there is any.
@@ -87,6 +95,9 @@ pub(super) fn log_finding(finding: TreeFinding) {
         }
         TreeFinding::OutvotedAgain(zxid) => {
             tracing::error!(target: LOG_TARGET, %zxid, "the tree differs from the quorum's again after a repair; this server keeps it and keeps voting. Check its memory, and compare its release and settings with the others'; a restart allows another repair");
+        }
+        TreeFinding::DiffersFromJava(zxid) => {
+            tracing::error!(target: LOG_TARGET, %zxid, "the Java leader's transactions do not fit this server's tree; asking for the leader's tree. Check that this server has its own volume");
         }
         TreeFinding::LeaderOutvoted(zxid) => {
             tracing::error!(target: LOG_TARGET, %zxid, "a quorum agrees on another tree than this leader's; handing over");

@@ -131,11 +131,11 @@ fn log_salvage(error: &StoreError, store: &Store, settings: Settings, bounds: &B
 
 /// Logs why a member whose data is not trustworthy does not vote, and what helps.
 pub(crate) fn log_missing_data(store: &Store, recovered: &Recovered) {
-    if recovered.snapshot.is_some() {
+    if recovered.snapshot.is_some() || store.options().auto_create_db {
         tracing::warn!(
             target: LOG_TARGET,
             zxid = %recovered.last_zxid,
-            "version-2/zebu.refilling says that the copy of a leader's data was interrupted: this server does not vote until a leader has sent the rest; start a quorum of the other servers"
+            "version-2/zebu.refilling says that this server lacks data: it waits for a leader to send all of it; start the other servers"
         );
     } else {
         tracing::warn!(

@@ -312,6 +312,11 @@ impl Ensemble {
         self.world.servers[index].was_trusted = false;
     }
 
+    /// Lets a quorum of empty voters found an ensemble, as long as that gets no transaction.
+    pub const fn allow_empty_leaders(&mut self) {
+        self.world.checker.allows_empty_leaders = true;
+    }
+
     /// Accepts the loss of a stopped server's damaged data, as an operator would.
     pub fn accept_loss(&mut self, index: usize) {
         self.world.accept_loss(index);

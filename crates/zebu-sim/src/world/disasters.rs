@@ -133,7 +133,7 @@ impl Ensemble {
         } else {
             let has_heard = |world: &World, index: usize| {
                 world.servers[index].process.as_ref().is_some_and(|process| {
-                    process.driver.member().peer().awaited_voter().is_some() || process.machine.serving.is_some()
+                    process.driver.member().peer().is_contested() || process.machine.serving.is_some()
                 })
             };
             let all_have_heard = |world: &World| emptied.iter().all(|index| has_heard(world, *index));

@@ -382,21 +382,20 @@ impl World {
         }
     }
 
-    /// Returns whether the simulator may wipe a server's disk. A voter may be wiped only if all voters currently have
-    /// their data, and the other voters can form a quorum without it.
+    /// Returns whether the simulator may wipe a server's disk. The voters that hold the data must remain a quorum.
     pub(super) fn may_be_wiped(&self, index: usize) -> bool {
         let wiped = &self.servers[index];
         let config = self.newest_config();
-        let all_whole = self.servers.iter().all(|server| {
-            !config.is_participant(server.sid)
-                || (server.is_refilled && server.was_trusted && !server.private.has_damage)
-        });
+        let holds_data = |sid| {
+            let server = self.index_of(sid).map(|index| &self.servers[index]);
+            server.is_some_and(|server| server.has_served && server.is_refilled && !server.private.has_damage)
+        };
         if self.is_changing() {
             // Do not wipe any server during a membership change. Even a non-voter may be about to become a voter, and
             // may already count towards the new quorum.
             return false;
         }
-        !config.is_participant(wiped.sid) || (all_whole && config.contains_quorum_where(|sid| sid != wiped.sid))
+        !config.is_participant(wiped.sid) || config.contains_quorum_where(|sid| sid != wiped.sid && holds_data(sid))
     }
 
     pub(super) fn heal(&mut self) {

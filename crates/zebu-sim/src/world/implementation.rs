@@ -82,7 +82,9 @@ impl World {
         let found = java::start(disk);
         let wants_java = std::mem::take(&mut private.must_be_java) || wants_java;
         let was_java = private.is_java;
-        private.is_java = wants_java && found.is_ok() && server.was_trusted && !private.has_damage;
+        // Java votes with whatever it finds after a lost disk, so no guarantee covers that.
+        let may_be_java = server.was_trusted && !private.has_damage && (server.is_refilled || !self.plan.autocreates);
+        private.is_java = wants_java && found.is_ok() && may_be_java;
         let known = private_files(disk);
         let known = known
             .into_iter()

@@ -98,7 +98,7 @@ impl World {
             is_untrusted: false,
         };
         server.generation += 1;
-        if !server.was_trusted {
+        if !server.was_trusted && !self.plan.autocreates {
             // Create the marker file that lets a new server start with an empty disk, as an operator would when setting
             // up an ensemble. If the first startup is interrupted, the file is created again.
             server.disk.damage(server::NEW_SERVER_MARKER.as_ref(), |_| {});
@@ -139,6 +139,7 @@ impl World {
             bug: self.plan.bug,
             is_standalone: self.plan.is_standalone,
             is_java: private.is_java,
+            autocreates: self.plan.autocreates,
             has_keeper: has_keeper && !private.is_java,
             fresh_id,
             is_interrupted: self.plan.is_mixed,

@@ -61,6 +61,8 @@ pub(super) struct Server {
     pub(super) is_gone: bool,
     /// Whether the server has served clients since its disk was last wiped.
     pub(super) is_refilled: bool,
+    /// Whether the server has ever served clients.
+    pub(super) has_served: bool,
     /// The state that the server has acknowledged, and therefore must keep on its disk.
     pub(super) durable: Durable,
     /// State that is specific to one implementation, zebu or Java ZooKeeper.
@@ -105,6 +107,7 @@ impl Server {
             was_trusted: false,
             is_gone: false,
             is_refilled: true,
+            has_served: false,
             durable: Durable::default(),
             private: Private::default(),
         }

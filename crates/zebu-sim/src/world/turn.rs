@@ -356,7 +356,7 @@ impl World {
                 config,
                 is_leader,
             } => {
-                self.servers[index].is_refilled = true;
+                (self.servers[index].is_refilled, self.servers[index].has_served) = (true, true);
                 self.servers[index].private.serves();
                 if is_leader {
                     self.note_reign(index, epoch);

@@ -415,6 +415,7 @@ fn a_wrong_tree_and_its_copy_do_not_outvote_the_right_one() {
         ensemble.snapshot(2)?;
         ensemble.purge(2)?;
         ensemble.give_empty_disk(0);
+        ensemble.accept_loss(0);
         ensemble.start(0)?;
         ensemble.run_for(12_000)?;
         assert!(ensemble.serves(0) && !ensemble.has_right_tree(0));

@@ -111,3 +111,21 @@ fn no_znode_is_given_up_to_a_zebu_leader_and_what_java_serves_is_one_step_away()
         assert!(!verdict.is_worse_than_java(), "{number}: {trial:?}");
     }
 }
+
+/// An empty voter that backs a better history must not answer each notification of a lesser leader with a new election.
+#[test]
+fn an_empty_voter_beside_different_histories_comes_to_rest_and_costs_none_of_them() {
+    use Kind::{Empty, Java, OtherLocks, SnapshotOnly};
+
+    let library = Library::build().unwrap();
+    let storms = [60_895, 60_896].map(Trial::numbered);
+    let mixtures = [(SnapshotOnly, Setting::Plain), (Java, Setting::JavaVoter)].map(|(third, setting)| Trial {
+        kinds: [OtherLocks, Empty, third],
+        order: IN_TURN,
+        setting,
+    });
+    for trial in storms.into_iter().chain(mixtures) {
+        let verdict = trial.run(&library, false).unwrap();
+        assert!(verdict.outcome != Outcome::Lost && verdict.is_mended, "{trial:?}");
+    }
+}

@@ -456,9 +456,9 @@ fn a_power_failure_while_the_identity_is_made_locks_nobody_out() {
 fn a_leader_gives_up_an_id_that_it_drew_before_its_time_with_java() {
     with_seeds(|seed| {
         let mut ensemble = Ensemble::new(seed, plan(3));
-        for voters in [[1, 2], [0, 1]] {
+        for mut voters in [0..3, 0..2] {
             (0..3).for_each(|index| ensemble.crash(index, false));
-            voters.into_iter().try_for_each(|index| ensemble.start(index))?;
+            voters.try_for_each(|index| ensemble.start(index))?;
             ensemble.run_for(2000)?;
         }
         write(&mut ensemble, 1, 3)?;

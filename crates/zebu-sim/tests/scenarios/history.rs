@@ -15,6 +15,8 @@ fn ensemble_cold_starts_in_any_order() {
                     ensemble.run_for(if is_staggered { 70 } else { 0 })?;
                 }
                 let leader = ensemble.leader()?;
+                // A voter that was never filled cannot stand in for the one that crashes.
+                ensemble.run_for(1000)?;
                 write(&mut ensemble, leader, 3)?;
                 // Crash one server before the next writes, so that its history is shorter than the others'.
                 ensemble.crash(order[0], true);
@@ -351,7 +353,12 @@ fn a_wiped_leader_does_not_lead_its_former_followers() {
         }
         Ok(())
     };
-    holds(plan(3), scenario, &[]);
+    // By default, the two empty servers may found a new ensemble.
+    let plan = Plan {
+        autocreates: false,
+        ..plan(3)
+    };
+    holds(plan, scenario, &[]);
 }
 
 /// A wiped server must not count toward the quorum that accepts a new epoch, because it has forgotten which epochs it
@@ -439,7 +446,10 @@ fn a_wiped_voter_does_not_vote_until_it_is_refilled_completely() {
             ensemble.wipe(wiped);
             ensemble.unblock();
             // `old` stays down: a winner that has heard of its longer history fills no empty voter.
-            [wiped, lagging, other, new]
+            [wiped, new].into_iter().try_for_each(|index| ensemble.start(index))?;
+            // Without `old`, the wiped server joins only a leader whose election it has seen.
+            ensemble.run_for(3000)?;
+            [lagging, other]
                 .into_iter()
                 .try_for_each(|index| ensemble.start(index))?;
             ensemble.fail_disk(wiped, operation, Fault::Crash);

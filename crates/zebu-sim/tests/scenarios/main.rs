@@ -28,6 +28,7 @@ mod damage;
 mod directories;
 mod disks;
 mod early;
+mod emptied;
 mod ensembles;
 mod guarantees;
 mod history;

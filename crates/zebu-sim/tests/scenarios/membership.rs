@@ -245,7 +245,12 @@ fn an_observer_that_knows_only_former_voters_receives_the_current_list() {
 #[test]
 fn a_joiner_that_receives_an_outdated_configuration_finds_the_ensemble() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::serving(seed, changing())?;
+        // By default, the only voter of a list may found a new ensemble.
+        let plan = Plan {
+            autocreates: false,
+            ..changing()
+        };
+        let mut ensemble = Ensemble::serving(seed, plan)?;
         let leader = ensemble.leader()?;
         assert!(ensemble.change(leader, &[Observe(3), Observe(4), Leave(1), Leave(2)])?);
         ensemble.run_for(3000)?;

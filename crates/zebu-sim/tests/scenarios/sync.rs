@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Fault, Op, Plan, Violation};
 
-use crate::{holds, plan, plan_without_hold, write};
+use crate::{holds, plan, plan_without_hold, with_seeds, write};
 
 /// Returns five node paths for the test to write to. The paths are different in each round.
 fn all_kinds(round: usize) -> [String; 5] {
@@ -43,6 +43,9 @@ fn a_learner_syncs_from_a_tree_that_changes_during_the_transfer() {
         ensemble.crash(wiped, true);
         ensemble.wipe(wiped);
         ensemble.start(wiped)?;
+        while !ensemble.has_reached_leader(wiped) {
+            ensemble.run_for(1)?;
+        }
         if operation > 0 {
             ensemble.fail_disk(wiped, operation, Fault::Crash);
         }
@@ -143,4 +146,32 @@ fn proposals_may_be_acknowledged_before_newleader() {
         ensemble.recover().map(|_| ())
     };
     holds(plan(3), scenario, &[Bug::FirstAckIsTheHistorys]);
+}
+
+/// A Java leader continues whatever history ends with a zxid that it knows, so only the next digest shows another tree.
+#[test]
+fn a_learner_takes_the_tree_of_a_java_leader_whose_first_digest_differs() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::new(seed, plan(3));
+        (1..3).try_for_each(|index| ensemble.start_java(index))?;
+        let leader = ensemble.leader()?;
+        ensemble.start(0)?;
+        ensemble.run_for(2000)?;
+        let mut rejoin = |is_spoiled| {
+            write(&mut ensemble, leader, 3)?;
+            ensemble.run_for(200)?;
+            if is_spoiled {
+                ensemble.spoil_tree(0);
+            }
+            ensemble.cut_links(0);
+            ensemble.run_for(3000)?;
+            write(&mut ensemble, leader, 3)?;
+            ensemble.run_for(3000)?;
+            require!(ensemble.serves(0) && ensemble.has_right_tree(0));
+            Ok(ensemble.file_names(0, "damaged-").len())
+        };
+        require_eq!(rejoin(false)?, 0);
+        require!(rejoin(true)? > 0, "the old files are kept");
+        Ok(())
+    });
 }

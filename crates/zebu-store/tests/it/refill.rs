@@ -23,7 +23,7 @@ fn interrupted(epoch_before: u32) -> Bench {
 
 fn is_trusted(bench: &Bench) -> bool {
     let options = StoreOptions {
-        auto_create_db: false,
+        is_member: true,
         ..Bench::options()
     };
     let store = Store::open(Arc::new(bench.disk.clone()), options).unwrap();
@@ -61,4 +61,12 @@ fn finished_copy_leaves_an_ordinary_epoch_file() {
     bench.open().set_refilling(None).unwrap();
     assert_eq!(bench.disk.contents(&Bench::path("currentEpoch")).unwrap(), b"5");
     assert!(is_trusted(&bench));
+}
+
+/// Some images create `initialize` at every start.
+#[test]
+fn marker_outlasts_the_file_initialize() {
+    let bench = interrupted(0);
+    bench.disk.damage("/zebu/initialize".as_ref(), |_| {});
+    assert!(!is_trusted(&bench));
 }

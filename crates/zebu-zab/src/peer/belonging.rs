@@ -146,10 +146,12 @@ impl Peer {
                 (past.has_commit, past.has_accepted_loss) = (has_commit, has_accepted_loss);
                 self.dispute.recall(lacked);
             }
-            Files::Unfilled { has_commit } => past.has_commit = has_commit,
+            Files::Unfilled { has_vote, has_commit } => {
+                (past.may_vote_without_data, past.has_commit) = (has_vote, has_commit);
+            }
             Files::Damaged(remains) => self.repair.remains = Some(remains),
             Files::SetAside { has_vote } => {
-                past.has_vote_without_data = has_vote;
+                past.may_vote_without_data = has_vote;
                 self.repair.remains = Some(Remains {
                     history: RecentHistory::new(Zxid::ZERO, 0),
                     epoch: Epoch(0),
@@ -231,6 +233,11 @@ impl Peer {
             Firmness::Agreed if !is_member() => Some(EnsembleIdentity::tentative(identity.id)),
             Firmness::Tentative | Firmness::Agreed | Firmness::Founded => Some(identity),
         }
+    }
+
+    /// Returns the id in this server's files, even if it has no transaction.
+    pub(super) fn saved_id(&self) -> Option<EnsembleId> {
+        Some(self.belonging.as_ref()?.saved?.identity.id)
     }
 
     /// Returns whether this server knows that some transaction of its history is committed.

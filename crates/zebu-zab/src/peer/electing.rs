@@ -29,13 +29,15 @@ impl Peer {
         self.dispute.report_refused_tree(out);
         self.forget_answers();
         self.loss.begin_election();
+        self.emptied.begin_election(self.own.current_epoch);
         self.await_late_voters(now);
         self.loss.gives_way_to = self.voter_to_give_way_to(now);
+        self.review_emptiness(now, out);
         self.bar_candidates(None);
         self.forget_unlogged(last_zxid, out);
         // A server that may have lost data never leads, even if the previous leader named it as successor.
         if let Some(leader) = self.named.take()
-            && (leader != self.config.sid || !self.is_untrusted && !self.votes_as_empty())
+            && (leader != self.config.sid || !self.is_untrusted && !self.counts_as_empty())
         {
             let standing = self.standing();
             return self.elect(now, out, |election, _, _| Some(election.follow_named(leader, standing)));
@@ -63,9 +65,11 @@ impl Peer {
         self.doubts_tree = doubts;
     }
 
-    pub(super) const fn standing(&self) -> Standing {
+    pub(super) fn standing(&self) -> Standing {
         let (current_epoch, last_zxid) = if self.votes_as_empty() {
             (Epoch(0), Zxid::ZERO)
+        } else if self.counts_as_empty() {
+            (Epoch(0), NO_HISTORY)
         } else if self.is_untrusted && self.loss.backs.is_none() {
             (self.own.current_epoch, NO_HISTORY)
         } else {
@@ -83,6 +87,7 @@ impl Peer {
 
     /// Reports a notification from another server.
     pub fn notified(&mut self, from: Sid, notification: &Notification, now: Millis, out: &mut Effects) {
+        self.guard_vote(from, &notification.vote, now, out);
         let is_invited = matches!(self.role, Role::Looking(_)) && self.leads_without_data(from, notification);
         if is_invited || !self.repair_admits(from, notification, now) {
             return;
@@ -132,6 +137,8 @@ impl Peer {
             return;
         }
         let is_elsewhere = match notification.state {
+            // It joins no leader that needs it, and waits for this server to stand down.
+            PeerState::Looking if self.loss.roll_call.is_unfilled(from) => true,
             // A voter has abandoned this server if it has moved on to a later round or to a higher-ranked candidate.
             // Within a round, voters never switch back to a lower-ranked candidate.
             PeerState::Looking => {
@@ -212,7 +219,7 @@ impl Peer {
                 let own = OwnHistory { current_epoch, ..own };
                 let mut learner = Learner::new(identity, leader, config.times, own, history, now);
                 learner.backlog = Backlog::new(self.backlog_bytes_max);
-                if self.is_untrusted || self.votes_as_empty() {
+                if self.is_untrusted || self.counts_as_empty() {
                     learner.distrust_history();
                 }
                 let is_free = self.borrowed_rank().is_none() && self.is_free_to_join(leader);

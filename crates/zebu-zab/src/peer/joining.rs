@@ -68,6 +68,8 @@ impl Peer {
                 last_zxid,
                 current_epoch: Some(epoch),
             }) => (*epoch, *last_zxid) = self.borrowed_rank().unwrap_or((*epoch, *last_zxid)),
+            // Rule 11: a blank history is gone with this step, and the leader's is not complete yet.
+            LearnerEffect::InstallSnapshot(_) if self.loss.gives_way_to.is_some() => self.count_as_empty(),
             LearnerEffect::Serve(_) => self.begin_service(out),
             _ => {}
         }

@@ -37,6 +37,14 @@ impl Loss {
         }
     }
 
+    /// Holds until this server serves again, even if it has served among other empty ones.
+    pub(super) fn begin_as_empty(&mut self) {
+        if core::mem::take(&mut self.has_served) {
+            self.past = Past::default();
+        }
+        self.past.may_vote_without_data = true;
+    }
+
     pub(super) fn begin_service(&mut self, out: &mut Effects) {
         self.gives_way_to = None;
         self.roll_call.supersede();
@@ -72,11 +80,6 @@ impl Peer {
         contents.has_fresh_znodes && is_applied && last > Zxid::ZERO && !self.is_untrusted
     }
 
-    /// Returns whether this server has given up its history. It then votes like an empty voter that has heard of data.
-    pub(super) const fn votes_as_empty(&self) -> bool {
-        self.loss.gives_way_to.is_some() || self.loss.past.has_vote_without_data && self.is_untrusted
-    }
-
     /// Returns the history in whose name this server votes, if that is not its own.
     pub(super) fn borrowed_rank(&self) -> Option<Rank> {
         let empty = self.votes_as_empty().then_some((Epoch(0), Zxid::ZERO));
@@ -87,7 +90,9 @@ impl Peer {
     #[must_use]
     pub fn inventory(&self) -> Inventory {
         let all = self.whole_inventory();
-        match self.votes_as_empty() {
+        // The part of a leader's data that has arrived may be all that is left of it.
+        let is_partly_filled = self.is_untrusted && !self.is_damaged() && !self.loss.contents.has_fresh_znodes;
+        match self.counts_as_empty() && !is_partly_filled {
             true => Inventory {
                 accepted_epoch: all.accepted_epoch,
                 is_looking: all.is_looking,
@@ -209,8 +214,9 @@ impl Peer {
     }
 
     fn review_election(&mut self, now: Millis, out: &mut Effects) {
-        let before = self.standing();
+        let before = (self.standing(), self.emptied.required());
         self.loss.gives_way_to = self.voter_to_give_way_to(now);
+        self.review_emptiness(now, out);
         self.refuse_older_quorum(now, out);
         let Some(own) = self.as_holder() else { return };
         let mut voters = self.config.members.voters();
@@ -225,7 +231,7 @@ impl Peer {
             if all.are_waiting && is_longest && !own.data.has_accepted_loss {
                 return out.push(Effect::AcceptLoss);
             }
-            if all.are_waiting && self.is_damaged() && !self.votes_as_empty() {
+            if all.are_waiting && self.is_damaged() && !self.counts_as_empty() {
                 // Rule 2. Like an observer, a voter of weight 0 can never lead. If it can read more, only it stays out.
                 let may_back = |best: &Rank| {
                     all.are_covered_by(*best, |sid| may_lead(sid) || sid == own.sid)
@@ -238,7 +244,7 @@ impl Peer {
             }
         }
         self.bar_candidates(longest);
-        if self.standing() != before {
+        if (self.standing(), self.emptied.required()) != before {
             self.look(now, out);
         }
     }
@@ -247,7 +253,8 @@ impl Peer {
     /// one that is about to get its vote.
     pub(super) fn bar_candidates(&mut self, longest_copy: Option<Holder>) {
         let awaited = longest_copy.filter(|copy| !copy.data.can_vote);
-        let least = self.loss.backs.or(awaited.map(|copy| rank(&copy.data)));
+        let required = self.emptied.required().filter(|_| self.counts_as_empty());
+        let least = self.loss.backs.or(required).or(awaited.map(|copy| rank(&copy.data)));
         let bar = least.map_or_else(|| self.bar_of_empty(), Bar::Below);
         if bar == Bar::Empty && self.loss.gives_way_to.is_none() {
             // Epochs among empty servers must not outrank the data. No election relies on this epoch: unless disks were
@@ -257,16 +264,17 @@ impl Peer {
         self.election.set_bar(bar);
     }
 
-    /// Leaves out the voters of weight 0 with a blank history. Nobody must wait for that, because it can never be elected.
-    fn voters_with_a_say(&self) -> BTreeSet<Sid> {
+    /// Leaves out the voters of weight 0 with a blank history, or none. Nobody must wait for that, because it can never be elected.
+    pub(super) fn voters_with_a_say(&self) -> BTreeSet<Sid> {
         let mut voters = self.config.members.voters();
-        let is_blank = |sid| self.loss.roll_call.data_of(sid).is_some_and(|data| data.is_blank);
+        let has_nothing = |data: Inventory| data.is_blank || data.can_vote && data.last_zxid == Zxid::ZERO;
+        let is_blank = |sid| self.loss.roll_call.data_of(sid).is_some_and(has_nothing);
         voters.retain(|sid| self.config.members.may_lead(*sid) || !is_blank(*sid));
         voters
     }
 
     fn better_data(&self) -> Option<(Sid, Bar)> {
-        let may_vote = (!self.is_untrusted || self.votes_as_empty()) && !self.config.is_observer;
+        let may_vote = (!self.is_untrusted || self.counts_as_empty()) && !self.config.is_observer;
         let mut voters = (self.is_empty() && may_vote && self.repair.applies(RepairRule::AwaitData))
             .then(|| self.voters_with_a_say())?;
         let Loss { past, roll_call, .. } = &self.loss;
@@ -275,17 +283,11 @@ impl Peer {
         roll_call.best_data(&voters)
     }
 
-    fn bar_of_empty(&self) -> Bar {
-        match self.votes_as_empty() {
+    pub(super) fn bar_of_empty(&self) -> Bar {
+        match self.counts_as_empty() && self.has_old_files() {
             true => Bar::Empty,
             false => self.better_data().map_or(Bar::None, |(_, bar)| bar),
         }
-    }
-
-    /// Returns the voter whose data keeps this empty server from electing an empty one.
-    #[must_use]
-    pub fn awaited_voter(&self) -> Option<Sid> {
-        self.better_data().map(|(sid, _)| sid)
     }
 
     /// Returns whether this server is empty and has heard a voter with data, even if it has no vote itself.
@@ -293,14 +295,14 @@ impl Peer {
         self.is_empty() && self.loss.roll_call.best_data(&self.config.members.voters()).is_some()
     }
 
-    /// Returns whether another voter's data speaks against showing this server's to read-only clients.
+    /// Returns whether this server's data may be incomplete or wrong, so that read-only clients must not see it.
     #[must_use]
     pub fn is_contested(&self) -> bool {
-        self.lacks_known_data() || self.foreign_voter().is_some() || self.dispute.exists()
+        self.is_untrusted || self.lacks_known_data() || self.foreign_voter().is_some() || self.dispute.exists()
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.votes_as_empty() || self.recent().is_some_and(|history| history.last() == Zxid::ZERO)
+        self.counts_as_empty() || self.recent().is_some_and(|history| history.last() == Zxid::ZERO)
     }
 
     /// Begins the election again if this server's data [is contested](Self::is_contested), so that it stops serving reads.

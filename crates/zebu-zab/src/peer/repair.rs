@@ -29,6 +29,8 @@ pub enum RepairRule {
     BackOnlyLongest,
     /// An empty voter that has heard of data elects no empty candidate.
     AwaitData,
+    /// It votes only when all voters have said that they have no leader, and only for the best history.
+    AwaitAllVoters,
     /// A blank history gives way to another one.
     GiveWay,
     /// No quorum forms without a survivor that has gone on standalone, unless its clients have written too.
@@ -119,7 +121,7 @@ impl Repair {
     }
 
     /// Returns whether no candidate but `leader` can still rely on an earlier promise of this server.
-    fn may_join(&self, leader: Sid, mut other_voters: impl Iterator<Item = Sid>) -> bool {
+    fn may_join(&self, leader: Sid, has_lost_data: bool, mut other_voters: impl Iterator<Item = Sid>) -> bool {
         let follows = |sid| {
             let latest = self.witnesses.get(&sid).and_then(|witness| witness.latest);
             // A server without data is no candidate, and two of them would wait for each other.
@@ -128,9 +130,9 @@ impl Repair {
                 PeerState::Following | PeerState::Leading | PeerState::Observing => latest.vote.leader == leader,
             })
         };
-        // The epoch of such a leader needs promises that were all given after the last one of a damaged server.
+        // The epoch of such a leader needs promises that were all given after the last one of a server that has lost data.
         let has_stood_down = |witness: &Witness| witness.has_stood_down;
-        let is_new = self.remains.is_some() && self.witnesses.get(&leader).is_some_and(has_stood_down);
+        let is_new = has_lost_data && self.witnesses.get(&leader).is_some_and(has_stood_down);
         is_new || other_voters.all(follows)
     }
 }
@@ -206,7 +208,18 @@ impl Peer {
 
     /// Returns whether this server cannot rely on its `acceptedEpoch`.
     fn doubts_promise(&self) -> bool {
-        self.is_damaged() && !self.votes_as_empty() || self.repair.was_turned_away && self.state() == PeerState::Looking
+        self.has_lost_data() && !self.votes_as_empty()
+            || self.repair.was_turned_away && self.state() == PeerState::Looking
+    }
+
+    /// No candidate counts on an observer, or on a new server that is yet to be added.
+    fn is_counted_on(&self) -> bool {
+        let is_newcomer = self.may_be_replacement() && !self.config.members.is_known_voter(self.config.sid);
+        !self.config.is_observer && !is_newcomer
+    }
+
+    const fn has_lost_data(&self) -> bool {
+        self.is_damaged() || self.may_be_replacement()
     }
 
     /// Returns whether a notification may count in the election, or be answered.
@@ -217,7 +230,7 @@ impl Peer {
         if is_uncertain && is_asked_by_empty && self.repair.applies(RepairRule::AnswerAfterPromise) {
             return false;
         }
-        if !self.doubts_promise() || self.config.is_observer || !self.repair.applies(RepairRule::AwaitLostPromise) {
+        if !self.doubts_promise() || !self.is_counted_on() || !self.repair.applies(RepairRule::AwaitLostPromise) {
             return true;
         }
         if self.config.members.is_known_voter(from) {
@@ -238,7 +251,7 @@ impl Peer {
         }
         let is_ahead = notification.vote.peer_epoch < i64::from(self.own.accepted_epoch.0);
         let awaits_answers = is_ahead && now < *self.repair.awaits_answers_until.get_or_insert(now.plus(ANSWERS_MS));
-        !self.has_lost_promise() && !awaits_answers
+        !(self.has_lost_promise() || self.may_be_replacement() || awaits_answers)
     }
 
     /// Returns whether nobody can rely on a promise that this server would break by following `leader`.
@@ -246,9 +259,11 @@ impl Peer {
         let voters = self.config.members.voters().into_iter();
         let has_witnesses = !self.repair.witnesses.is_empty();
         has_witnesses
-            && self
-                .repair
-                .may_join(leader, voters.filter(|sid| *sid != self.config.sid))
+            && self.repair.may_join(
+                leader,
+                self.has_lost_data(),
+                voters.filter(|sid| *sid != self.config.sid),
+            )
     }
 
     /// Forgets the answers of one election. This server may promise something before the next one.

@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use clap::Args;
-use zebu_client::control::{GetState, State};
+use zebu_client::control::GetState;
 use zebu_client::ensemble::{Ask, CallError, in_parallel};
 use zebu_client::{Connector, Server};
 use zebu_proto::quorum::{Member, QuorumConfig};
@@ -72,6 +72,8 @@ struct Known {
     of_first: Option<Ids>,
     /// The ids in the lists of the other servers, and those of the pods that a larger release has left.
     of_others: Ids,
+    /// Whether another server lacks data, and votes only when it has heard all voters.
+    is_awaited: bool,
     kept: Option<Kept>,
     entered: Option<Ids>,
     /// Whether a server has ever had a leader or a transaction on this volume.
@@ -169,7 +171,15 @@ impl Enter {
             (sid, members_at(ask, server, sid))
         });
         for (sid, answer) in answers {
-            let Some((ids, is_serving)) = answer else { continue };
+            let Some(Answer {
+                ids,
+                is_serving,
+                awaits_data,
+            }) = answer
+            else {
+                continue;
+            };
+            known.is_awaited |= awaits_data;
             if sid == release.first {
                 known.of_first = Some(ids.clone());
             }
@@ -187,20 +197,30 @@ fn has_majority_of_addresses(release: &Release) -> bool {
     found.into_iter().filter(|is_found| *is_found).count() >= release.ids.len() / 2
 }
 
-/// Returns the members that a server knows, and whether it serves clients.
-fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<(Ids, bool)> {
+/// What another pod's server says.
+struct Answer {
+    /// The members that it knows.
+    ids: Ids,
+    is_serving: bool,
+    awaits_data: bool,
+}
+
+fn members_at(ask: &Ask, server: Server, sid: Sid) -> Option<Answer> {
     match ask.call(&server, &GetState) {
         // DNS may still have an address that belongs to another pod now.
         Ok(state) if state.id != Some(sid.0) => None,
-        Ok(State {
-            member_ids: ids, mode, ..
-        }) => {
-            let is_serving = ["leader", "follower", "observer"].contains(&&*mode);
-            Some((ids.into_iter().map(Sid).collect(), is_serving))
-        }
+        Ok(state) => Some(Answer {
+            ids: state.member_ids.into_iter().map(Sid).collect(),
+            is_serving: ["leader", "follower", "observer"].contains(&&*state.mode),
+            awaits_data: state.awaits_data,
+        }),
         Err(CallError::Silent(_)) => None,
         // A Java server has no control requests, so its list of members is read through a session.
-        Err(_) => Some((ids_of(&list_by_session(ask, server)?), true)),
+        Err(_) => Some(Answer {
+            ids: ids_of(&list_by_session(ask, server)?),
+            is_serving: true,
+            awaits_data: false,
+        }),
     }
 }
 
@@ -298,10 +318,11 @@ impl Known {
 
     /// Another pod, whose volume does not show that it is a member. It may be empty, or have been left by a shrink.
     /// Only the smallest majority starts, so that no leader is elected without the first pod, which every release has.
+    /// That majority elects nobody if one of its servers lacks data. Such a server waits for all, and backs the best history.
     fn start_without_leader(&self, release: &Release, own: Sid) -> Start {
         match &self.of_first {
             Some(ids) if ids.iter().take(ids.len() / 2 + 1).any(|sid| *sid == own) => Start::With(ids.clone()),
-            Some(ids) if ids.contains(&own) => Start::Wait(NO_LEADER),
+            Some(ids) if ids.contains(&own) && !self.is_awaited => Start::Wait(NO_LEADER),
             // The members may need this server to finish adding it. None of them follows it before that.
             Some(ids) => Start::With(ids.iter().copied().chain([own]).collect()),
             // One Java server of two does not answer. Two servers have no quorum without the first.
@@ -503,6 +524,19 @@ mod tests {
             Start::With(ids(3))
         );
         assert_eq!(volume(4).start_fixed(&release(5), Sid(4)), Start::Wait(NO_ANSWER));
+    }
+
+    #[test]
+    fn last_pod_starts_when_an_emptied_server_waits_for_it() {
+        for start in [Known::start, Known::start_fixed] {
+            let known = |is_awaited| Known {
+                of_first: Some(ids(3)),
+                is_awaited,
+                ..Known::default()
+            };
+            assert_eq!(start(&known(false), &release(3), Sid(3)), Start::Wait(NO_LEADER));
+            assert_eq!(start(&known(true), &release(3), Sid(3)), Start::With(ids(3)));
+        }
     }
 
     #[test]

@@ -20,6 +20,7 @@ pub(super) fn obstacle(voters: &Voters<'_>) -> Option<String> {
         .or_else(|| disconnected(voters))
         .or_else(|| full(voters))
         .or_else(|| rivals(voters))
+        .or_else(|| emptied(voters))
         .or_else(|| unable(voters))
         .or_else(|| weightless(voters))
         .or_else(|| unwell(voters))?;
@@ -65,7 +66,7 @@ fn disconnected(voters: &Voters<'_>) -> Option<(String, String)> {
                 .filter(|to| !misses(from, *to) && !misses(*to, from)),
         )
     };
-    let able = &voters.there - &voters.that(abstains);
+    let able = &voters.there - &voters.that(|one| abstains(one) || awaits_data(one));
     // Without a quorum that can vote, every voter must be heard.
     let suffices = |reached: BTreeSet<Sid>| reached == voters.there || voters.is_quorum(&(&reached & &able));
     if voters.there.iter().any(|sid| suffices(reached_by(*sid))) {
@@ -103,6 +104,41 @@ fn rivals(voters: &Voters<'_>) -> Option<(String, String)> {
     let disagreeing = voters.that(histories::disagrees);
     let are_several = (&disagreeing - &damaged).len() > 1;
     histories::standoff(voters).filter(|_| damaged.is_subset(&disagreeing) || are_several)
+}
+
+/// Finds emptied voters that wait for a missing one, because the others may lack its newest writes.
+fn emptied(voters: &Voters<'_>) -> Option<(String, String)> {
+    let (waiting, missing) = (voters.that(awaits_data), &voters.all - &voters.there);
+    let able = &voters.there - &voters.that(abstains);
+    let holders = &able - &waiting;
+    if missing.is_empty() || !voters.is_quorum(&able) || voters.is_quorum(&holders) {
+        return None;
+    }
+    let members = |sids: &BTreeSet<Sid>| Vec::from_iter(sids.iter().filter_map(|sid| voters.survey.member(*sid)));
+    let zxid = |one: &&Seen| one.state.as_ref().and_then(|state| state.zxid);
+    let survivor = members(&holders).into_iter().max_by_key(zxid)?;
+    // Java has no such command, and the decision counts on any voter.
+    let place = Some(survivor).filter(|one| one.state.is_some());
+    let place = place.or_else(|| members(&waiting).first().copied())?;
+    let cause = format!(
+        "voters without data wait to hear all others: {}",
+        voters.names(&waiting)
+    );
+    let last_resort = match ahead_of_candidates(voters) {
+        Some(ahead) => rebuild_from(voters, ahead),
+        None => format!(
+            "{}if no backup is newer, go to {}, run zebu repair --accept-loss DATADIR, and restart it. Those writes are then \
+             lost",
+            check_of_observers(voters),
+            place.server
+        ),
+    };
+    let step = format!(
+        "start {}, which may have writes that {} lacks. Only if that data is lost for good: {last_resort}",
+        voters.names(&missing),
+        survivor.server
+    );
+    Some((cause, step))
 }
 
 /// Finds the causes that lie in the members' data.
@@ -149,17 +185,7 @@ fn unable(voters: &Voters<'_>) -> Option<(String, String)> {
             .rev()
             .max_by_key(|one| (readable(one).filter(|_| !is_weightless(one)), readable(one)))?;
         match (readable(best), ahead_of_candidates(voters)) {
-            (Some(_), Some((zxid, ahead))) => format!(
-                "if no missing file can be put back, rebuild the ensemble from the {} {}, which has more than any \
-                 possible leader (up to {zxid:#x}): stop all members, run zebu restore --from DATADIR --config ZOO_CFG there, and \
-                 continue as in docs/damage.md#lost-quorum. If it was left out of a restore, stop it instead, and ask again",
-                if ahead.sid.is_some_and(|sid| voters.all.contains(&sid)) {
-                    "voter"
-                } else {
-                    "observer"
-                },
-                ahead.server
-            ),
+            (Some(_), Some(ahead)) => format!("if no missing file can be put back, {}", rebuild_from(voters, ahead)),
             (Some(zxid), None) => format!(
                 "{}if this lasts, dataDir and dataLogDir in zoo.cfg are right, no missing file can be put back \
                  and no backup is newer, go to {}, the damaged member that can read the most (up to {zxid:#x}), \
@@ -171,6 +197,17 @@ fn unable(voters: &Voters<'_>) -> Option<(String, String)> {
         }
     };
     Some((cause, step))
+}
+
+fn rebuild_from(voters: &Voters<'_>, (zxid, ahead): (u64, &Seen)) -> String {
+    let is_voter = ahead.sid.is_some_and(|sid| voters.all.contains(&sid));
+    format!(
+        "rebuild the ensemble from the {} {}, which has more than any possible leader (up to {zxid:#x}): stop all members, \
+         run zebu restore --from DATADIR --config ZOO_CFG there, and continue as in docs/damage.md#lost-quorum. If it was \
+         left out of a restore, stop it instead, and ask again",
+        if is_voter { "voter" } else { "observer" },
+        ahead.server
+    )
 }
 
 /// Empty voters wait for one with data, even if that one cannot be elected.
@@ -232,6 +269,10 @@ fn is_empty(one: &Seen) -> bool {
     // An ensemble that has served only locks has no more znodes than a new one.
     let is_new = |state: &State| state.data.as_ref().is_none_or(|data| data.is_blank);
     (one.state.as_ref()).is_some_and(|state| state.nodes == Some(BUILT_IN_ZNODES) && is_new(state))
+}
+
+fn awaits_data(one: &Seen) -> bool {
+    one.state.as_ref().is_some_and(|state| state.awaits_data)
 }
 
 fn abstains(one: &Seen) -> bool {

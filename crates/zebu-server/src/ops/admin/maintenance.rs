@@ -154,6 +154,7 @@ pub(super) fn state(shared: &Shared) -> State {
         clients_staying: clients.iter().filter(|conn| stays(shared, conn)).count(),
         clients_may_return,
         clients_lost: lost,
+        awaits_data: shared.ensemble.leader_stats.awaits_data.load(Ordering::Relaxed),
         checked: None,
         members: None,
         member_ids: list.members.keys().map(|sid| sid.0).collect(),

@@ -16,7 +16,7 @@ use zebu_proto::quorum::Shortage;
 use zebu_tree::UnfinishedRestore;
 
 use crate::base::activity::{self, Activity};
-use crate::state::links::leader_stats::{DamagedData, Disagreement};
+use crate::state::links::leader_stats::{AWAITS_DATA, AWAITS_DATA_REMEDY, DamagedData, Disagreement};
 use crate::state::shared::{ServerRole, Shared};
 
 /// A write to the transaction log or a step of the node is stuck if it takes this long, in milliseconds.
@@ -224,11 +224,15 @@ fn awaits_data(facts: &Facts<'_>) -> Option<Condition> {
     let has_no_leader = matches!(facts.shared.role(), ServerRole::Looking | ServerRole::ReadOnly);
     let is_damaged = facts.shared.ensemble.leader_stats.damage.lock().is_some();
     let store = &facts.shared.storage.store;
-    if has_no_leader && !is_damaged && store.has_vote_after_set_aside() == Some(true) {
-        return Some(Severity::Warning.because(
-            "this server's data was set aside, and it votes only for a server that has data",
-            "start the voter whose data is to be kept; if none has any, see damage.md#lost-quorum",
-        ));
+    let may_vote = store
+        .has_vote_after_set_aside()
+        .unwrap_or(store.options().auto_create_db);
+    let awaits_voters = facts.shared.ensemble.leader_stats.awaits_data.load(Ordering::Relaxed);
+    if has_no_leader && !is_damaged && awaits_voters {
+        return Some(Severity::Warning.because(AWAITS_DATA, AWAITS_DATA_REMEDY));
+    }
+    if may_vote {
+        return None;
     }
     if has_no_leader && !is_damaged && store.awaits_repair() {
         return Some(Severity::NotReady.because(

@@ -44,9 +44,17 @@ pub(crate) struct LeaderStats {
     pub(crate) divergences: AtomicU64,
     /// Set while this server waits for a repair, whatever its role.
     pub(crate) damage: Mutex<Option<DamagedData>>,
+    /// Whether this server counts as empty, and waits to hear all voters. Valid while it has no leader.
+    pub(crate) awaits_data: AtomicBool,
     /// Why this server does not join the others, and what makes it. Valid in every role.
     pub(crate) refusal: Mutex<Option<Disagreement>>,
 }
+
+/// What a member says during [`LeaderStats::awaits_data`].
+pub(crate) const AWAITS_DATA: &str = "this server lacks data, and waits to hear all voters, because one that is missing \
+                                      may have writes that the others lack";
+pub(crate) const AWAITS_DATA_REMEDY: &str = "start all voters. If one stays down while the others serve, restart the \
+                                             one that leads; if nobody serves, zebu status names the next step";
 
 /// What a member says while the others have another history.
 #[derive(Clone)]
@@ -91,6 +99,7 @@ impl LeaderStats {
             master: AtomicI64::new(-1),
             divergences: AtomicU64::new(0),
             damage: Mutex::new(None),
+            awaits_data: AtomicBool::new(false),
             refusal: Mutex::new(None),
         }
     }

@@ -160,9 +160,8 @@ fn a_standalone_server_grows_into_an_ensemble_only_if_it_comes_first() {
         members.wipe(number);
     }
     members.stop(1);
-    members.run(1);
+    (1..=3).for_each(|number| members.run(number));
     for number in [2, 3] {
-        members.run(number);
         assert_eq!(exists(&mut members.client(number, 30_000), "/precious"), code::OK);
     }
     assert!(!members.word(1, "srvr").contains("setAsideData"));

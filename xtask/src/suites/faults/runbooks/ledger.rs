@@ -42,7 +42,7 @@ impl Shortfall {
         match self {
             Self::Panic => "a server has panicked",
             Self::LessThanQuorum => "a server serves less than was left on a quorum",
-            Self::PassedOverData => "an empty voter serves without the data of a running one",
+            Self::PassedOverData => "an empty voter serves without the data of another one",
             Self::GaveUpOwnData => "a server has given up its own data",
             Self::Less => "a server lacks acknowledged data",
             Self::OtherTree => "a server has znodes that it should not have",
@@ -54,7 +54,7 @@ impl Shortfall {
 #[derive(Default)]
 pub(super) struct Ledger {
     pub(super) holds: [Holds; 3],
-    /// An empty machine that has just started beside one with all data.
+    /// An empty machine that has just started beside one with data, while a voter has all of it.
     pub(super) heard_data: Option<usize>,
     /// What was acknowledged, and not undone by a restore.
     expected: Znodes,

@@ -3,7 +3,8 @@
 //! After each action, these rules must hold:
 //!
 //! 1. No server serves less than the actions have left on a quorum, or on that server itself, unless the operator has
-//!    restored an older copy or accepted the loss. An empty voter does not serve without the data of a running one.
+//!    restored an older copy or accepted the loss. An empty voter does not serve without the data of another one,
+//!    unless a quorum of empty voters is alone.
 //! 2. Where Java servers serve all acknowledged data, zebu does so too: at once, or after one command that it names.
 //!
 //! Java servers cost far more processor time, so they play only the runbooks in which zebu falls short. A seed fixes the
@@ -40,6 +41,7 @@ const FIXED: &[&str] = &[
     "Three TwoFolders Sessions Write Backup(First,Live) Restore(NewMachines)",
     "Three OneFolder Sessions Write Backup(First,ByHand) RestartAll(Term) Write Restore(IntoPlace)",
     "ThreeTried OneFolder Sessions Write Replace(First,Tried)",
+    "Three TwoFolders Sessions Write WipeBeside(First) WipeBeside(Leader) LoseLog(Second)",
     "Three Image Sessions Write LoseLog(First) LoseLog(Second) LoseLog(Third)",
     "One TwoFolders Quiet WriteMany ToJava(First) Write ToZebu ToThree(Cloned) Purge(Tool) RestartAll(Kill)",
     "Three TwoFolders Sessions ToOne(Third) Write Backup(Leader,Stopped) RestartAll(Term) Write RestartAll(Term) Purge(KeepOne) ToThree(Restored)",

@@ -158,6 +158,8 @@ pub(super) enum Action {
     Replace(Who, Disk),
     /// Restarts a server with an empty `dataLogDir`, as in a new container that has only `dataDir` on a volume.
     LoseLog(Who),
+    /// Writes without this member. It then starts beside an emptied one, while the third restarts.
+    WipeBeside(Who),
     /// Kills the leader, and a follower during the election. Both return empty.
     WipeTwo,
     /// Makes this member a standalone server, and stops the others.
@@ -181,7 +183,7 @@ impl Action {
         all.extend(Disk::ALL.iter().copied().map(Self::ToThree));
         all.extend(Rival::ALL.iter().copied().map(Self::ToThreeWith));
         for &who in Who::ALL {
-            all.extend([Self::LoseLog(who), Self::ToOne(who), Self::ToJava(who)]);
+            all.extend([Self::LoseLog, Self::WipeBeside, Self::ToOne, Self::ToJava].map(|action| action(who)));
             all.extend(Stop::ALL.iter().map(|stop| Self::Restart(who, *stop)));
             all.extend(Method::ALL.iter().map(|method| Self::Backup(who, *method)));
             all.extend(Disk::ALL.iter().map(|disk| Self::Replace(who, *disk)));

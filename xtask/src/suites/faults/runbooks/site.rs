@@ -80,6 +80,7 @@ impl Site {
             Action::Restore(target) => self.restore(target)?,
             Action::Replace(who, disk) if is_three => self.replace(self.find(who), disk)?,
             Action::LoseLog(who) if self.layout != Layout::OneFolder => self.lose_log(self.find(who))?,
+            Action::WipeBeside(who) if is_three => self.wipe_beside(self.find(who))?,
             Action::WipeTwo if is_three => self.wipe_two()?,
             Action::ToOne(who) if is_three => {
                 self.used = vec![self.find(who)];
@@ -102,6 +103,7 @@ impl Site {
             }
             Action::Replace(..)
             | Action::LoseLog(_)
+            | Action::WipeBeside(_)
             | Action::WipeTwo
             | Action::ToOne(_)
             | Action::ToThree(_)
@@ -154,10 +156,21 @@ impl Site {
 
     /// Starts the only server that has the data and one more, so that the others cannot be a quorum without it.
     fn start_around(&mut self, index: usize) -> Result<()> {
-        self.start(index)?;
-        if self.used.len() == 3 {
-            self.start((index + 1) % 3)?;
-            self.settle();
+        match self.used.len() {
+            1 => self.start(index),
+            _ => self.start_pair([index, (index + 1) % 3]),
+        }
+    }
+
+    /// Starts two members, and gives them the time to elect one of them. An empty zebu voter waits for the third instead.
+    fn start_pair(&mut self, pair: [usize; 2]) -> Result<()> {
+        for index in pair {
+            self.start(index)?;
+            self.wait(|| !self.machines[index].runs() || self.machines[index].srvr().is_some());
+        }
+        match pair.iter().any(|index| self.machines[*index].is_java) {
+            true => drop(self.settle()),
+            false => sleep(MOMENT),
         }
         Ok(())
     }
@@ -364,18 +377,23 @@ impl Site {
         self.stop_all(Stop::Term)?;
         (self.used, self.kept) = (vec![0, 1, 2], Some(index));
         self.ledger.heard_data = (self.ledger.holds[index] == Holds::All && !self.has_java()).then_some(empty);
-        for first in [index, other] {
-            self.start(first)?;
-            self.wait(|| self.machines[first].srvr().is_some());
-        }
-        sleep(MOMENT);
-        Ok(())
+        self.start_pair([index, other])
     }
 
     fn lose_log(&mut self, index: usize) -> Result<()> {
         self.machines[index].stop(Stop::Term)?;
         self.ledger.holds[index] = self.ledger.holds[index].behind();
         Ok(fs::remove_dir_all(self.machines[index].files.log_dir())?)
+    }
+
+    fn wipe_beside(&mut self, lagging: usize) -> Result<()> {
+        let emptied = (lagging + 1) % 3;
+        let is_guaranteed = self.ledger.holds == [Holds::All; 3] && !self.has_java();
+        self.replace(lagging, Disk::Unchanged)?;
+        self.stop_all(Stop::Kill)?;
+        self.wipe(emptied)?;
+        self.ledger.heard_data = is_guaranteed.then_some(emptied);
+        self.start_pair([lagging, emptied])
     }
 
     fn wipe_two(&mut self) -> Result<()> {
