@@ -36,7 +36,12 @@ impl Peer {
 
     /// Returns whether this server counts as empty, and votes nevertheless.
     pub(super) fn votes_as_empty(&self) -> bool {
-        self.counts_as_empty() && (self.emptied.required.is_some() || !self.repair.applies(RepairRule::AwaitAllVoters))
+        self.counts_as_empty() && (self.emptied.required.is_some() || !self.must_hear_all())
+    }
+
+    /// Of two voters, each has every committed write. The other one may also still lead alone, with a list of one.
+    fn must_hear_all(&self) -> bool {
+        self.repair.applies(RepairRule::AwaitAllVoters) && self.config.members.known_voters().len() != 2
     }
 
     /// Returns whether this server may stand in for a lost disk, and so may have forgotten a promise.
