@@ -181,7 +181,7 @@ fn invariants_hold_with_queues_and_shortcuts() {
 
 #[test]
 fn invariants_hold_while_batches_wait_for_clients() {
-    for (name, seeds) in [("gathering-changing", 15), ("gathering-alone", 15)] {
+    for (name, seeds) in [("gathering-changing", 30), ("gathering-alone", 15)] {
         campaign(name, seeds, |total| total.open_batches > seeds * 20);
     }
 }
@@ -243,6 +243,8 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[720_036_137]),
         // Voters that had served an empty tree backed the holder of the data in one election only.
         ("disasters", &[710_001_804, 710_002_144]),
+        // A voter was damaged although another had never been filled, so those with data were no quorum.
+        ("swarm", &[740_040_248, 740_091_460]),
         // A burst of late reports made an active session look dead, so it got no grace.
         ("swarm", &[2836]),
         // The last answer on an abandoned connection took the grace from the session's new server.

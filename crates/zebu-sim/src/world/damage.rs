@@ -150,7 +150,9 @@ impl World {
     /// Stops a server and damages some of its files, if the others remain a quorum without damage.
     pub(super) fn damage_files(&mut self, index: usize) {
         let config = self.newest_config();
-        let is_whole = |server: &Server| server.is_refilled && server.was_trusted;
+        // With `db.autocreate=false`, a voter that was never filled helps no leader.
+        let may_vote = |server: &Server| server.was_trusted && (server.has_served || self.plan.autocreates);
+        let is_whole = |server: &Server| server.is_refilled && may_vote(server);
         let is_healthy = |sid| {
             let mut others = self.servers.iter().enumerate().filter(|(other, _)| *other != index);
             others.any(|(_, server)| server.sid == sid && is_whole(server) && !server.private.has_damage)
