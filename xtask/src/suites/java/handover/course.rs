@@ -223,10 +223,17 @@ impl Knowledge {
         self.begin_epoch(link.epoch());
         let way = stretch.way.unwrap_or_else(|| self.way(place));
         let takes_back = place.1 > 0;
-        link.synchronize(&self.history, way, place.0, takes_back)?;
-        self.tails.clear();
-        for _ in 0..stretch.proposals {
-            link.commit_next(&mut self.history)?;
+        let served = link
+            .synchronize(&self.history, way, place.0, takes_back)
+            .and_then(|()| {
+                self.tails.clear();
+                (0..stretch.proposals).try_for_each(|_| link.commit_next(&mut self.history))
+            });
+        if let Err(error) = served {
+            // zebu hangs up if the first digest differs, and returns without a history to get the tree.
+            let asks_for_tree = leader.is_asked_for_tree(&mut look).unwrap_or(false);
+            ensure!(!asks_for_tree, "OTHER TREE: the first digest is not that of the leader");
+            return Err(error);
         }
         // Java reloads its snapshot after a truncation, so it reports any spurious digest mismatches twice.
         let loads = if takes_back && way == Way::Txns { 2 } else { 1 };

@@ -99,8 +99,32 @@ impl Leader {
         &self,
         config: String,
         choose: impl FnOnce(u32) -> u32,
-        mut look: impl FnMut() -> Result<()>,
+        look: impl FnMut() -> Result<()>,
     ) -> Result<(Claim, Link)> {
+        let (accepted, epoch, link) = self.greet(config, choose, look)?;
+        let current = wire::read_int(&mut &epoch.data[..])?;
+        let claim = Claim {
+            vote: self.vote(),
+            accepted,
+            current: u32::try_from(current).context("the epoch was accepted before")?,
+            last: epoch.zxid,
+        };
+        Ok((claim, link))
+    }
+
+    /// Waits for the member to return in the same epoch. Returns whether it names no history, and so gets the whole tree.
+    pub(super) fn is_asked_for_tree(&self, look: impl FnMut() -> Result<()>) -> Result<bool> {
+        let (_, epoch, _) = self.greet(String::new(), |accepted| accepted, look)?;
+        Ok(epoch.zxid == -1)
+    }
+
+    /// Returns the epoch that the member had accepted, and its `ACKEPOCH`.
+    fn greet(
+        &self,
+        config: String,
+        choose: impl FnOnce(u32) -> u32,
+        mut look: impl FnMut() -> Result<()>,
+    ) -> Result<(u32, Packet, Link)> {
         let stream = wait::within(PATIENCE, "it connects to its leader", || match self.listener.accept() {
             Ok((stream, _)) => Ok(Some(stream)),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => look().map(|()| None),
@@ -118,15 +142,7 @@ impl Leader {
         let accepted = epoch_of(hello.zxid);
         link.epoch = choose(accepted);
         link.send(wire::LEADERINFO, zxid(link.epoch, 0), &PROTOCOL.to_be_bytes())?;
-        let epoch = link.expect(wire::ACKEPOCH)?;
-        let current = wire::read_int(&mut &epoch.data[..])?;
-        let claim = Claim {
-            vote: self.vote(),
-            accepted,
-            current: u32::try_from(current).context("the epoch was accepted before")?,
-            last: epoch.zxid,
-        };
-        Ok((claim, link))
+        Ok((accepted, link.expect(wire::ACKEPOCH)?, link))
     }
 }
 
