@@ -7,8 +7,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-from house import House
 from waiting import PATIENCE_SECONDS, until
+
+from house import House
 
 STORAGE = (
     "<named_collections_storage><type>zookeeper</type><path>/collections</path>"

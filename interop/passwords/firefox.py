@@ -3,8 +3,9 @@
 import json
 import socket
 
-from site_of_test import Site
 from waiting import until
+
+from site_of_test import Site
 
 
 class Firefox:

@@ -9,10 +9,10 @@ import socket
 
 import browser as chromium
 import pytest
+from waiting import until
 
 from firefox import Firefox
 from site_of_test import HERE, LOGIN, REQUIRED, SPARE_PORT
-from waiting import until
 
 ADMIN, PLAIN, AS_IN_MANUAL, WITH_LOGIN, MARIONETTE = range(SPARE_PORT, SPARE_PORT + 5)
 NAME = "zk.example.org"

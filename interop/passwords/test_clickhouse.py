@@ -5,8 +5,9 @@ import http.client
 import os
 import re
 
-from site_of_test import HERE, LOGIN, REQUIRED, SPARE_PORT
 from waiting import until
+
+from site_of_test import HERE, LOGIN, REQUIRED, SPARE_PORT
 
 SOURCES = HERE.parent / "clickhouse"
 
