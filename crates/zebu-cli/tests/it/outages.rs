@@ -324,6 +324,8 @@ fn status_names_different_histories_if_a_survivor_has_run_standalone() {
     let first = first_problem(&members, "the voters have different histories");
     assert!(first.contains("zebu repair --set-aside"), "{first}");
     set_aside(&mut members, 1);
+    members.run(2);
+    set_aside(&mut members, 2);
     session(&members, 1).must(&Op::Get("/alone".into())).unwrap();
 }
 
