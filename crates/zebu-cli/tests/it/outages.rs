@@ -391,6 +391,8 @@ fn damaged_member_keeps_its_standalone_writes_from_a_leader_with_a_purged_log() 
     write_and_snapshot(&mut members, &[0], "/alone");
     members.edit(0, |_| whole);
     fs::remove_dir_all(log_dir(&members, 0)).unwrap();
+    // A member that has lagged begins its next log with what it has missed, so that file would count as old.
+    write_and_snapshot(&mut members, &[1, 2], "/level");
     let later = write_and_snapshot(&mut members, &[1, 2], "/later");
     for index in [1, 2] {
         let old = history_files(&members, index)
