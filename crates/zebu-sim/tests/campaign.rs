@@ -239,6 +239,8 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[55_376]),
         // The check of dead sessions missed a jump of an observer master's clock, and a pause during a handshake.
         ("swarm", &[593_142_063, 593_123_915]),
+        // It also missed a report that had waited at a paused observer master.
+        ("swarm", &[740_132_028]),
         // A Java leader that was cut off went on serving, because it counted a learner that was still joining.
         ("swarm", &[720_036_137]),
         // Voters that had served an empty tree backed the holder of the data in one election only.
