@@ -162,10 +162,11 @@ fn only_the_last_two_repairs_keep_their_files() {
 }
 
 #[test]
-fn a_member_without_its_promise_waits_for_all_voters_or_a_new_epoch() {
+fn among_java_voters_a_member_without_its_promise_waits_for_all_or_a_new_epoch() {
     let scenario = |seed, plan, comes_back| {
         let mut ensemble = after_three_epochs(seed, plan)?;
-        (2..5).try_for_each(|index| ensemble.start(index))?;
+        ensemble.start_java(2)?;
+        (3..5).try_for_each(|index| ensemble.start(index))?;
         write_on_leader(&mut ensemble, 3)?;
         ensemble.damage(0, "acceptedEpoch", Harm::Cut(0));
         ensemble.start(0)?;
@@ -250,7 +251,8 @@ fn two_members_without_their_promises_do_not_wait_for_each_other() {
 fn a_follower_that_has_not_accepted_the_epoch_is_no_witness_for_its_leader() {
     let scenario = |seed, plan| {
         let mut ensemble = after_three_epochs(seed, plan)?;
-        (2..5).try_for_each(|index| ensemble.start(index))?;
+        ensemble.start_java(2)?;
+        (3..5).try_for_each(|index| ensemble.start(index))?;
         let leader = ensemble.leader()?;
         ensemble.run_for(1000)?;
         ensemble.damage(0, "acceptedEpoch", Harm::Cut(0));

@@ -38,6 +38,23 @@ fn an_emptied_voter_loses_no_write_in_any_order_of_starts() {
     holds(plan(3), scenario, &[Bug::WipedVotes]);
 }
 
+#[test]
+fn an_emptied_voter_joins_three_of_five_without_an_election() {
+    with_seeds(|seed| {
+        let mut ensemble = Ensemble::serving(seed, plan(5))?;
+        let leader = ensemble.leader()?;
+        let (absent, emptied) = ((leader + 1) % 5, (leader + 2) % 5);
+        ensemble.crash(absent, false);
+        write(&mut ensemble, leader, 5)?;
+        ensemble.wipe(emptied);
+        ensemble.start(emptied)?;
+        ensemble.run_for(4000)?;
+        require!(ensemble.serves(emptied));
+        assert_eq!(ensemble.recover()?.epochs, 1);
+        Ok(())
+    });
+}
+
 /// The frozen leader wakes up, and still believes that it leads. With the emptied voter, it would have a quorum.
 #[test]
 fn an_emptied_voter_does_not_join_a_deposed_leader() {

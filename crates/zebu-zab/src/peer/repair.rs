@@ -49,6 +49,16 @@ struct Witness {
     has_stood_down: bool,
 }
 
+impl Witness {
+    fn follows(&self, leader: Sid) -> bool {
+        (self.latest).is_some_and(|latest| latest.state != PeerState::Looking && latest.vote.leader == leader)
+    }
+
+    fn looks_without_data(&self) -> bool {
+        (self.latest).is_some_and(|latest| latest.state == PeerState::Looking && latest.vote.zxid == NO_HISTORY)
+    }
+}
+
 /// The state of a repair, if there is one.
 #[derive(Debug, Default)]
 pub(super) struct Repair {
@@ -118,22 +128,6 @@ impl Repair {
 
     pub(super) const fn tree_replaced(&mut self) {
         self.wants_tree_of = None;
-    }
-
-    /// Returns whether no candidate but `leader` can still rely on an earlier promise of this server.
-    fn may_join(&self, leader: Sid, has_lost_data: bool, mut other_voters: impl Iterator<Item = Sid>) -> bool {
-        let follows = |sid| {
-            let latest = self.witnesses.get(&sid).and_then(|witness| witness.latest);
-            // A server without data is no candidate, and two of them would wait for each other.
-            latest.is_some_and(|latest| match latest.state {
-                PeerState::Looking => latest.vote.zxid == NO_HISTORY,
-                PeerState::Following | PeerState::Leading | PeerState::Observing => latest.vote.leader == leader,
-            })
-        };
-        // The epoch of such a leader needs promises that were all given after the last one of a server that has lost data.
-        let has_stood_down = |witness: &Witness| witness.has_stood_down;
-        let is_new = has_lost_data && self.witnesses.get(&leader).is_some_and(has_stood_down);
-        is_new || other_voters.all(follows)
     }
 }
 
@@ -256,14 +250,17 @@ impl Peer {
 
     /// Returns whether nobody can rely on a promise that this server would break by following `leader`.
     pub(super) fn is_free_to_join(&self, leader: Sid) -> bool {
-        let voters = self.config.members.voters().into_iter();
-        let has_witnesses = !self.repair.witnesses.is_empty();
-        has_witnesses
-            && self.repair.may_join(
-                leader,
-                self.has_lost_data(),
-                voters.filter(|sid| *sid != self.config.sid),
-            )
+        let (members, witnesses) = (&self.config.members, &self.repair.witnesses);
+        let follows = |sid| witnesses.get(&sid).is_some_and(|witness| witness.follows(leader));
+        // A server without data is no candidate, and two of them would wait for each other.
+        let is_no_rival = |sid| follows(sid) || witnesses.get(&sid).is_some_and(Witness::looks_without_data);
+        let mut others = members.voters().into_iter().filter(|sid| *sid != self.config.sid);
+        // The epoch of such a leader needs promises that were all given after the last one of a server that has lost data.
+        let is_new = witnesses.get(&leader).is_some_and(|witness| witness.has_stood_down);
+        // Java names a leader before it has accepted that leader's epoch.
+        let has_promised = |sid| follows(sid) && self.loss.roll_call.data_of(sid).is_some();
+        let has_newer_promises = is_new || members.all_quorums(has_promised);
+        self.has_lost_data() && has_newer_promises || !witnesses.is_empty() && others.all(is_no_rival)
     }
 
     /// Forgets the answers of one election. This server may promise something before the next one.

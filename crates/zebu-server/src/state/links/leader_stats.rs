@@ -210,7 +210,8 @@ impl std::fmt::Display for DamagedData {
         )?;
         if self.has_lost_promise {
             f.write_str(
-                "; without its acceptedEpoch, it also waits until all other voters follow, or the leader is restarted",
+                "; without its acceptedEpoch, it also waits until a quorum of zebu voters or all other voters follow, or the \
+                 leader is restarted",
             )?;
         }
         Ok(())
