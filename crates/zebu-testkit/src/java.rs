@@ -127,6 +127,18 @@ pub struct JavaOptions {
     pub jvm_flags: Vec<String>,
 }
 
+impl JavaOptions {
+    /// Returns the default options with a fixed heap and these system properties.
+    #[must_use]
+    pub fn new(heap_mib: u32, properties: &[(&str, &str)]) -> Self {
+        Self {
+            heap_mib: Some(heap_mib),
+            properties: Vec::from_iter(properties.iter().map(|&(name, value)| (name.into(), value.into()))),
+            ..Self::default()
+        }
+    }
+}
+
 impl Default for JavaOptions {
     fn default() -> Self {
         Self {

@@ -133,16 +133,8 @@ impl Process {
     /// # Errors
     /// If the process is still running after `within`. The process is left running.
     pub fn wait(&mut self, within: Duration) -> Result<ExitStatus> {
-        let deadline = Instant::now() + within;
-        loop {
-            if let Some(status) = self.ended()? {
-                return Ok(status);
-            }
-            if Instant::now() >= deadline {
-                bail!("{} still runs after {within:?}:\n{}", self.name, self.log_tail(40));
-            }
-            thread::sleep(POLL);
-        }
+        let status = crate::wait::within(within, "it ends", || self.ended());
+        status.with_context(|| format!("{} still runs after {within:?}:\n{}", self.name, self.log_tail(40)))
     }
 
     /// Asks the process to stop (SIGTERM) and waits until it exits.

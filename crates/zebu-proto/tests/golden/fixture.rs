@@ -182,6 +182,14 @@ impl Run {
             ..Stat::default()
         }
     }
+
+    /// Like [`Self::stat`], for a node with data.
+    pub(crate) fn stat_with_length(&self, created: i64, changed: i64, data_length: i32) -> Stat {
+        Stat {
+            data_length,
+            ..self.stat(created, changed)
+        }
+    }
 }
 
 /// A fixture's lines, excluding comments.

@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Impairment, Op, Part, Plan, Violation};
 
-use crate::{holds, plan, with_seeds, write};
+use crate::{holds, plan, plan_with_sync_limit, with_seeds, write};
 
 /// The simulated servers' limit for silence. `syncLimit` is twice as long.
 const SILENCE_MS: u64 = 1000;
@@ -106,10 +106,7 @@ fn slow_write_of_a_new_list_deposes_no_leader() {
 
 /// With this plan, a lock and its grace are over before `syncLimit` makes the server leave.
 fn with_long_sync_limit() -> Plan {
-    Plan {
-        sync_ticks: 25,
-        ..plan(3)
-    }
+    plan_with_sync_limit(3, 25)
 }
 
 /// Lets a client of `server` hold a lock with a short session while `fault` cuts the server off. The simulator checks

@@ -2,7 +2,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Op, Plan, Violation};
 
-use crate::{connected, holds, plan, with_seeds};
+use crate::{connected, holds, plan, plan_with_sync_limit, with_seeds};
 
 const OBSERVER: usize = 3;
 
@@ -220,13 +220,7 @@ fn a_local_session_outlives_an_election_in_which_a_voter_has_restarted() {
 fn a_successor_that_has_not_seen_the_silence_keeps_the_old_leaders_sessions() {
     for step in 1..3 {
         with_seeds(|seed| {
-            let mut ensemble = Ensemble::serving(
-                seed,
-                Plan {
-                    sync_ticks: 50,
-                    ..plan(3)
-                },
-            )?;
+            let mut ensemble = Ensemble::serving(seed, plan_with_sync_limit(3, 50))?;
             let old = ensemble.leader()?;
             holder_at(&mut ensemble, old, 2000)?;
             ensemble.pause(old, 9000);
@@ -246,13 +240,7 @@ fn a_successor_that_has_not_seen_the_silence_keeps_the_old_leaders_sessions() {
 #[test]
 fn a_close_outlives_an_early_failover_in_which_a_voter_has_restarted() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::serving(
-            seed,
-            Plan {
-                sync_ticks: 25,
-                ..plan(3)
-            },
-        )?;
+        let mut ensemble = Ensemble::serving(seed, plan_with_sync_limit(3, 25))?;
         let old = ensemble.leader()?;
         let holder = holder_at(&mut ensemble, (old + 1) % 3, 60_000)?;
         ensemble.pause(old, 4000);

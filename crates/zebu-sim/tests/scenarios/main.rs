@@ -80,6 +80,13 @@ fn plan(voters: usize) -> Plan {
     }
 }
 
+fn plan_with_sync_limit(voters: usize, sync_ticks: u64) -> Plan {
+    Plan {
+        sync_ticks,
+        ..plan(voters)
+    }
+}
+
 /// Like [`plan`], but an election closes all connections, and clients return without a transaction.
 fn plan_without_hold(voters: usize) -> Plan {
     Plan {

@@ -4,7 +4,7 @@
 
 use zebu_sim::{Bug, CreateMode, Ensemble, Impairment, Op, Plan, Violation};
 
-use crate::{connected, holds, plan, with_seeds, write};
+use crate::{connected, holds, plan, plan_with_sync_limit, with_seeds, write};
 
 /// Checks that the clients still have their first connections, and can write.
 fn are_undisturbed(mut ensemble: Ensemble, clients: &[usize]) -> Result<(), Violation> {
@@ -106,10 +106,7 @@ fn a_leader_whose_only_follower_stalls_keeps_its_clients_until_the_sync_limit() 
         ensemble.run_for(2000)?;
         are_undisturbed(ensemble, &[client])
     };
-    let plan = Plan {
-        sync_ticks: 25,
-        ..plan(3)
-    };
+    let plan = plan_with_sync_limit(3, 25);
     holds(plan, scenario, &[Bug::HeldLessThanJava]);
 }
 
@@ -257,13 +254,7 @@ fn stall_in_turn(ensemble: &mut Ensemble, others: &[usize], [stall_ms, period_ms
 #[test]
 fn stalls_of_the_quorum_do_not_prolong_the_sessions_of_a_dead_server() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::serving(
-            seed,
-            Plan {
-                sync_ticks: 25,
-                ..plan(3)
-            },
-        )?;
+        let mut ensemble = Ensemble::serving(seed, plan_with_sync_limit(3, 25))?;
         let leader = ensemble.leader()?;
         let client = connected(&mut ensemble, (leader + 1) % 3, 1200)?;
         ensemble.ask(client, &[Op::Create("/lock", CreateMode::Ephemeral)]);
@@ -278,13 +269,7 @@ fn stalls_of_the_quorum_do_not_prolong_the_sessions_of_a_dead_server() {
 #[test]
 fn a_short_session_lives_while_a_lagging_server_turns_its_client_away() {
     with_seeds(|seed| {
-        let mut ensemble = Ensemble::serving(
-            seed,
-            Plan {
-                sync_ticks: 25,
-                ..plan(3)
-            },
-        )?;
+        let mut ensemble = Ensemble::serving(seed, plan_with_sync_limit(3, 25))?;
         let follower = (ensemble.leader()? + 1) % 3;
         let client = connected(&mut ensemble, follower, 1000)?;
         let session = ensemble.session(client);
@@ -329,14 +314,7 @@ fn a_follower_that_was_cut_off_with_its_leader_keeps_its_clients_and_their_watch
         require_eq!(ensemble.answers(busy), [0, 0]);
         are_undisturbed(ensemble, &[idle, busy])
     };
-    holds(
-        Plan {
-            sync_ticks: 25,
-            ..plan(5)
-        },
-        scenario,
-        &[Bug::UncommittedAppliedEarly],
-    );
+    holds(plan_with_sync_limit(5, 25), scenario, &[Bug::UncommittedAppliedEarly]);
 }
 
 fn with_master() -> Plan {

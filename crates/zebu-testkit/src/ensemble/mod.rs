@@ -67,10 +67,7 @@ impl Default for Setup {
             observers: BTreeSet::new(),
             founders: None,
             environment: Vec::new(),
-            java: JavaOptions {
-                heap_mib: Some(256),
-                ..JavaOptions::default()
-            },
+            java: JavaOptions::new(256, &[]),
         }
     }
 }

@@ -446,10 +446,7 @@ fn properties(workspace: &Workspace, product: Product, logs: &Path) -> Result<Ve
     let command = match product {
         Product::Zebu => zebu::serve_command(workspace, &[])?,
         Product::Java(version) => {
-            let options = JavaOptions {
-                heap_mib: Some(64),
-                ..JavaOptions::default()
-            };
+            let options = JavaOptions::new(64, &[]);
             java::command(workspace, version, &options, java::SERVER_MAIN)?
         }
     };

@@ -64,26 +64,14 @@ fn create_frames() {
             "container",
             12,
             0xf,
-            &Body::Created(
-                "/app/c",
-                Stat {
-                    data_length: 9,
-                    ..s.run.stat(0xf, 0xf)
-                },
-            ),
+            &Body::Created("/app/c", s.run.stat_with_length(0xf, 0xf, 9)),
         );
         s.request("ttl", 14, &create_with_ttl("/app/ttl", Some(b"ttl"), 5, 86_400_000));
         s.reply(
             "ttl",
             14,
             0x11,
-            &Body::Created(
-                "/app/ttl",
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0x11, 0x11)
-                },
-            ),
+            &Body::Created("/app/ttl", s.run.stat_with_length(0x11, 0x11, 3)),
         );
         s.request(
             "ttl-sequential",
@@ -94,13 +82,7 @@ fn create_frames() {
             "ttl-sequential",
             15,
             0x12,
-            &Body::Created(
-                "/app/ttl-0000000013",
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0x12, 0x12)
-                },
-            ),
+            &Body::Created("/app/ttl-0000000013", s.run.stat_with_length(0x12, 0x12, 3)),
         );
         s.request(
             "creator-only",
@@ -210,13 +192,7 @@ fn create2_frames() {
             "persistent",
             10,
             0xd,
-            &Body::Created(
-                "/app/two",
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0xd, 0xd)
-                },
-            ),
+            &Body::Created("/app/two", s.run.stat_with_length(0xd, 0xd, 3)),
         );
         s.request("ephemeral", 11, &create(OpCode::Create2, "/app/two-e", Some(b"two"), 1));
         s.reply(
@@ -241,13 +217,7 @@ fn create2_frames() {
             "container",
             13,
             0x10,
-            &Body::Created(
-                "/app/c2",
-                Stat {
-                    data_length: 2,
-                    ..s.run.stat(0x10, 0x10)
-                },
-            ),
+            &Body::Created("/app/c2", s.run.stat_with_length(0x10, 0x10, 2)),
         );
         s.request("sequential", 21, &create(OpCode::Create2, "/raw/", Some(b""), 2));
         s.reply(

@@ -108,10 +108,7 @@ fn expiry(s: &mut Script<'_>) {
 }
 
 fn removal(s: &mut Script<'_>) {
-    let stat = Stat {
-        data_length: 1,
-        ..s.run.stat(0x1_0000_000c, 0x1_0000_000c)
-    };
+    let stat = s.run.stat_with_length(0x1_0000_000c, 0x1_0000_000c, 1);
     s.request(
         "create/container",
         10,
@@ -148,10 +145,7 @@ fn removal(s: &mut Script<'_>) {
         &create_with_ttl("/app/ttl", Some(b"t"), 5, 60_000),
     );
     s.event("event/ttl-created", 0x1_0000_0010, EventType::NodeCreated, "/app/ttl");
-    let stat = Stat {
-        data_length: 1,
-        ..s.run.stat(0x1_0000_0010, 0x1_0000_0010)
-    };
+    let stat = s.run.stat_with_length(0x1_0000_0010, 0x1_0000_0010, 1);
     s.reply("event/ttl-created", 15, 0x1_0000_0010, &Body::Created("/app/ttl", stat));
 }
 

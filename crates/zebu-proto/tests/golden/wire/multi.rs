@@ -41,23 +41,11 @@ fn multi_frames() {
                 (OpCode::Create, Body::Path(Some("/app/m/e-0000000000"))),
                 (
                     OpCode::Create2,
-                    Body::Created(
-                        "/app/m/c",
-                        Stat {
-                            data_length: 1,
-                            ..s.run.stat(0x1b, 0x1b)
-                        },
-                    ),
+                    Body::Created("/app/m/c", s.run.stat_with_length(0x1b, 0x1b, 1)),
                 ),
                 (
                     OpCode::Create2,
-                    Body::Created(
-                        "/app/m/ttl",
-                        Stat {
-                            data_length: 1,
-                            ..s.run.stat(0x1b, 0x1b)
-                        },
-                    ),
+                    Body::Created("/app/m/ttl", s.run.stat_with_length(0x1b, 0x1b, 1)),
                 ),
                 (
                     OpCode::SetData,
@@ -104,10 +92,7 @@ fn multi_frames() {
         let raw = if s.is_380() {
             (OpCode::Create, Body::Path(Some("/raw")))
         } else {
-            let stat = Stat {
-                data_length: 3,
-                ..s.run.stat(0x4f, 0x4f)
-            };
+            let stat = s.run.stat_with_length(0x4f, 0x4f, 3);
             (OpCode::Create2, Body::Created("/raw", stat))
         };
         s.reply(
@@ -118,13 +103,7 @@ fn multi_frames() {
                 raw,
                 (
                     OpCode::Create2,
-                    Body::Created(
-                        "/raw/c-",
-                        Stat {
-                            data_length: 1,
-                            ..s.run.stat(0x4f, 0x4f)
-                        },
-                    ),
+                    Body::Created("/raw/c-", s.run.stat_with_length(0x4f, 0x4f, 1)),
                 ),
                 (
                     OpCode::SetData,

@@ -43,10 +43,7 @@ fn exists_frames() {
             "watch-there",
             57,
             0x1f,
-            &Body::Stat(Stat {
-                data_length: 1,
-                ..s.run.stat(0x1f, 0x1f)
-            }),
+            &Body::Stat(s.run.stat_with_length(0x1f, 0x1f, 1)),
         );
         s.request("watch-for-removal", 67, &exists("/app/w", true));
         s.reply(
@@ -124,26 +121,14 @@ fn get_data_frames() {
             "binary",
             22,
             0x12,
-            &Body::Data(
-                Some(b"\0\x01\x7f\x80\xff"),
-                Stat {
-                    data_length: 5,
-                    ..s.run.stat(0xa, 0xa)
-                },
-            ),
+            &Body::Data(Some(b"\0\x01\x7f\x80\xff"), s.run.stat_with_length(0xa, 0xa, 5)),
         );
         s.request("ttl", 23, &get_data("/app/ttl", false));
         s.reply(
             "ttl",
             23,
             0x12,
-            &Body::Data(
-                Some(b"ttl"),
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0x11, 0x11)
-                },
-            ),
+            &Body::Data(Some(b"ttl"), s.run.stat_with_length(0x11, 0x11, 3)),
         );
         s.request("config", 24, &get_data("/zookeeper/config", false));
         s.reply(
@@ -163,52 +148,28 @@ fn get_data_frames() {
             "watch",
             52,
             0x1d,
-            &Body::Data(
-                Some(b"w"),
-                Stat {
-                    data_length: 1,
-                    ..s.run.stat(0x1d, 0x1d)
-                },
-            ),
+            &Body::Data(Some(b"w"), s.run.stat_with_length(0x1d, 0x1d, 1)),
         );
         s.request("for-reconnect", 1, &get_data("/app/w/same", true));
         s.reply(
             "for-reconnect",
             1,
             0x29,
-            &Body::Data(
-                Some(b"for-reconnect"),
-                Stat {
-                    data_length: 13,
-                    ..s.run.stat(0x25, 0x25)
-                },
-            ),
+            &Body::Data(Some(b"for-reconnect"), s.run.stat_with_length(0x25, 0x25, 13)),
         );
         s.request("for-reconnect", 2, &get_data("/app/w/changed", true));
         s.reply(
             "for-reconnect",
             2,
             0x29,
-            &Body::Data(
-                Some(b"for-reconnect"),
-                Stat {
-                    data_length: 13,
-                    ..s.run.stat(0x26, 0x26)
-                },
-            ),
+            &Body::Data(Some(b"for-reconnect"), s.run.stat_with_length(0x26, 0x26, 13)),
         );
         s.request("for-reconnect", 3, &get_data("/app/w/gone", true));
         s.reply(
             "for-reconnect",
             3,
             0x29,
-            &Body::Data(
-                Some(b"for-reconnect"),
-                Stat {
-                    data_length: 13,
-                    ..s.run.stat(0x28, 0x28)
-                },
-            ),
+            &Body::Data(Some(b"for-reconnect"), s.run.stat_with_length(0x28, 0x28, 13)),
         );
         s.request("for-check", 10, &get_data("/app", true));
         s.reply(
@@ -377,10 +338,7 @@ fn get_acl_frames() {
                     Acl::new(Perms(31), "digest", "bob:x"),
                     Acl::new(Perms(3), "ip", "10.0.0.0/8"),
                 ]),
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0xc, 0xc)
-                },
+                s.run.stat_with_length(0xc, 0xc, 3),
             ),
         );
         s.request("set", 40, &get_acl("/app/empty"));
@@ -407,10 +365,7 @@ fn get_acl_frames() {
                     Acl::new(Perms(31), "digest", "bob:ikIaKsbtGweaHnb/jKn7OHqbunM="),
                     Acl::new(Perms(3), "ip", "10.0.0.0/8"),
                 ]),
-                Stat {
-                    data_length: 3,
-                    ..s.run.stat(0xc, 0xc)
-                },
+                s.run.stat_with_length(0xc, 0xc, 3),
             ),
         );
     });

@@ -3,18 +3,11 @@
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use zebu_testkit::client::{Op, Session};
+use zebu_testkit::client::Op;
 use zebu_testkit::wait::until;
 
 use super::members::Members;
-use super::{code, exists};
-
-/// Connects a client to a member, and waits until a node exists there.
-fn wait_for(members: &Members, number: usize, node: &str) -> Session {
-    let mut client = members.client(number, 30_000);
-    until("the member shows the node", || exists(&mut client, node) == code::OK);
-    client
-}
+use super::{code, exists, until_shown};
 
 /// Returns whether a snapshot file has both trailing sections after its nodes: the digest (zxid, version and value) and
 /// the last zxid. Each section ends with its own checksum and end marker.
@@ -38,7 +31,7 @@ fn a_restarted_member_receives_missed_transactions() {
     }
     members.run(away);
     members.leader();
-    wait_for(&members, away, "/n19");
+    until_shown(&members, away, "/n19");
 }
 
 #[test]
@@ -55,7 +48,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     members.wipe(away);
     members.run(away);
     members.leader();
-    wait_for(&members, away, "/n699");
+    until_shown(&members, away, "/n699");
     let [file] = &members
         .files(away)
         .into_iter()
@@ -78,7 +71,7 @@ fn a_member_without_data_receives_and_stores_the_whole_tree() {
     members.run(away);
     members.run(third);
     members.leader();
-    let mut survivor = wait_for(&members, third, "/with-two");
+    let mut survivor = until_shown(&members, third, "/with-two");
     assert_eq!(exists(&mut survivor, "/n0"), code::OK);
 }
 
@@ -105,19 +98,19 @@ fn long_node_reaches_members_with_a_lower_limit_in_every_way() {
     let mut client = members.client(3, 30_000);
     client.create("/proposed", &vec![7; 7_000_000]);
     for number in [1, 2, 4] {
-        wait_for(&members, number, "/proposed");
+        until_shown(&members, number, "/proposed");
     }
     members.stop(1);
     client.create("/missed", &vec![7; 7_000_000]);
     members.run(1);
-    wait_for(&members, 1, "/missed");
+    until_shown(&members, 1, "/missed");
     let snapshots = |members: &Members| members.value(3, "snap_count").unwrap().parse::<u32>().unwrap();
     let before = snapshots(&members);
     members.stop(1);
     members.wipe(1);
     (0..10).for_each(|number| client.create(&format!("/n{number}"), b""));
     members.run(1);
-    wait_for(&members, 1, "/missed");
+    until_shown(&members, 1, "/missed");
     assert!(snapshots(&members) > before);
 }
 
@@ -161,7 +154,7 @@ fn an_observer_serves_committed_data_and_accepts_writes() {
     members.stop(4);
     members.run(4);
     members.leader();
-    wait_for(&members, 4, "/by-leader");
+    until_shown(&members, 4, "/by-leader");
 }
 
 /// The metrics have the same names as in Java ZooKeeper, so that existing dashboards work.
@@ -171,7 +164,7 @@ fn members_count_elections_and_messages() {
     let (leader, follower) = (members.leader(), members.follower());
     let mut client = members.client(leader, 60_000);
     client.create("/n", b"x");
-    wait_for(&members, follower, "/n");
+    until_shown(&members, follower, "/n");
     let at_least_one = |number, keys: &[&str]| {
         for key in keys {
             let value = members.value(number, key).unwrap_or_default();

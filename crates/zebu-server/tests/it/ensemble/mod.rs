@@ -23,6 +23,9 @@ mod sessions;
 mod settings;
 
 use zebu_testkit::client::{Handshake, Op, Session};
+use zebu_testkit::wait::until;
+
+use self::members::Members;
 
 /// Error codes.
 mod code {
@@ -35,6 +38,13 @@ mod code {
 /// Sends an exists request for a node, and returns the error code.
 fn exists(client: &mut Session, node: &str) -> i32 {
     client.ask(&Op::Exists(node.into())).err
+}
+
+/// Connects a client to a member, and waits until a node exists there.
+fn until_shown(members: &Members, number: usize, node: &str) -> Session {
+    let mut client = members.client(number, 60_000);
+    until("the member shows the node", || exists(&mut client, node) == code::OK);
+    client
 }
 
 /// Returns a handshake that resumes a session. The password is computed from the session id.

@@ -10,16 +10,9 @@ use zebu_testkit::wait::until;
 
 use super::hostile::is_closed;
 use super::members::Members;
-use super::{code, exists};
+use super::{code, exists, until_shown};
 
 const LONG_MS: i32 = 60_000;
-
-/// Connects a client to a member, and waits until a node exists there.
-fn until_shown(members: &Members, number: usize, node: &str) -> Session {
-    let mut client = members.client(number, LONG_MS);
-    until("the member shows the node", || exists(&mut client, node) == code::OK);
-    client
-}
 
 /// Writes more transactions than a leader caches in memory for learners that need to catch up.
 fn write_much(client: &mut Session, part: &str) {
@@ -87,10 +80,14 @@ fn has_received_tree(members: &Members, number: usize) -> bool {
     !members.files(number).contains(&"snapshot.0".to_owned())
 }
 
+/// With a negative factor, the leader never reads its log for a learner. It sends the tree unless its memory has the rest.
 #[test]
-fn the_log_size_limit_for_learners_is_configurable() {
-    for (factor, gets_tree) in [(-1.0, true), (0.0, false)] {
-        let mut members = Members::start(3, move |config| config.ensemble.snapshot_size_factor = factor);
+fn the_transactions_that_a_learner_gets_from_log_and_memory_are_configurable() {
+    for (factor, in_memory, gets_tree) in [(-1.0, 500, true), (0.0, 500, false), (-1.0, 1000, false)] {
+        let mut members = Members::start(3, move |config| {
+            config.ensemble.snapshot_size_factor = factor;
+            config.ensemble.commit_log_count = in_memory;
+        });
         let leader = members.leader();
         let away = members.other_than(leader);
         let mut client = members.client(leader, LONG_MS);
@@ -100,28 +97,8 @@ fn the_log_size_limit_for_learners_is_configurable() {
         write_much(&mut client, "n");
         members.run(away);
         until_shown(&members, away, "/n599");
-        assert_eq!(has_received_tree(&members, away), gets_tree, "{factor}");
+        assert_eq!(has_received_tree(&members, away), gets_tree, "{factor}, {in_memory}");
     }
-}
-
-#[test]
-fn the_number_of_transactions_in_memory_is_configurable() {
-    let mut members = Members::start(3, |config| {
-        config.ensemble.commit_log_count = 1000;
-        // With a negative `snapshot_size_factor`, the leader never reads its log to bring a learner up to date. If a
-        // missing transaction is no longer in memory, the leader sends the whole tree.
-        config.ensemble.snapshot_size_factor = -1.0;
-    });
-    let leader = members.leader();
-    let away = members.other_than(leader);
-    let mut client = members.client(leader, LONG_MS);
-    client.create("/first", b"");
-    until_shown(&members, away, "/first");
-    members.stop(away);
-    write_much(&mut client, "n");
-    members.run(away);
-    until_shown(&members, away, "/n599");
-    assert!(!has_received_tree(&members, away));
 }
 
 #[test]

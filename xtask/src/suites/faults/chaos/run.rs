@@ -119,13 +119,7 @@ fn setup() -> Setup {
         ]
         .map(str::to_owned)
         .into(),
-        java: JavaOptions {
-            heap_mib: Some(192),
-            properties: PROPERTIES
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
-            ..JavaOptions::default()
-        },
+        java: JavaOptions::new(192, &PROPERTIES),
         ..Setup::default()
     }
 }

@@ -273,10 +273,7 @@ impl Traced {
         let mut command = match product {
             Product::Zebu => zebu::serve_command(workspace, &[])?,
             Product::Java(version) => {
-                let options = JavaOptions {
-                    heap_mib: Some(128),
-                    ..JavaOptions::default()
-                };
+                let options = JavaOptions::new(128, &[]);
                 java::command(workspace, version, &options, java::SERVER_MAIN)?
             }
         };

@@ -92,13 +92,7 @@ pub(super) fn run(
         lines: ["snapCount=2000", "preAllocSize=64", "maxClientCnxns=0"]
             .map(str::to_owned)
             .into(),
-        java: JavaOptions {
-            heap_mib: Some(192),
-            properties: PROPERTIES
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
-            ..JavaOptions::default()
-        },
+        java: JavaOptions::new(192, &PROPERTIES),
         ..Setup::default()
     };
     let link = dir.join("zebu");

@@ -300,13 +300,7 @@ pub(super) fn setup(local_sessions: bool) -> Setup {
         init_limit_ticks: 40,
         sync_limit_ticks: 10,
         lines,
-        java: JavaOptions {
-            heap_mib: Some(192),
-            properties: PROPERTIES
-                .map(|(name, value)| (name.to_owned(), value.to_owned()))
-                .into(),
-            ..JavaOptions::default()
-        },
+        java: JavaOptions::new(192, &PROPERTIES),
         ..Setup::default()
     }
 }
