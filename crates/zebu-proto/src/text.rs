@@ -81,7 +81,8 @@ impl Text {
         for number in 1.. {
             let (line, others) = rest.split_at(first_line_bytes(rest));
             lines.push(match core::str::from_utf8(line) {
-                Ok(line) => line.to_owned(),
+                // Concatenating files leaves byte-order marks at the start of later lines.
+                Ok(line) => line.trim_start_matches('\u{feff}').to_owned(),
                 Err(_) => {
                     latin_1.push(number);
                     line.iter().copied().map(char::from).collect()
@@ -150,6 +151,7 @@ mod tests {
     #[test]
     fn line_terminators_and_marks_of_concatenated_files_are_normalized() {
         assert_eq!(decode("\u{feff}a\r\n\u{feff}b\rc\n".as_bytes()), "a\nb\nc\n");
+        assert_eq!(Text::decode("a\r\n\u{feff}b".into()).whole(), "a\r\nb");
     }
 
     #[test]

@@ -29,8 +29,9 @@ fn text_in_gbk_is_converted_or_refused() {
     terminal.ok(&format!("{zebu} put $'/{name}' $'{value}'"));
     terminal.ok(&format!("{zebu} shell create $'/{name}/a' $'{value}'"));
     terminal.ok(&format!("echo $'create /{name}/b {value}' | {zebu} shell"));
-    let stored = terminal.ok("for path in /订单 /订单/a /订单/b; do LC_ALL=C zebu get $path; done");
-    assert_eq!(stored, "上海上海上海");
+    terminal.ok(&format!("echo '\u{feff}create /订单/c 上海' | {zebu} shell"));
+    let stored = terminal.ok("for path in /订单 /订单/{a,b,c}; do LC_ALL=C zebu get $path; done");
+    assert_eq!(stored, "上海".repeat(4));
     let shown = terminal.run(&format!("{zebu} shell --zkcli get $'/{name}'")).stdout;
     assert!(shown.ends_with(b"\xc9\xcf\xba\xa3\n"), "{shown:?}");
     for (line, code) in [

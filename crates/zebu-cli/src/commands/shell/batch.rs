@@ -5,6 +5,7 @@ use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use encoding_rs::Encoding;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use jiff::tz::TimeZone;
 use zebu_client::Servers;
@@ -45,11 +46,14 @@ pub(super) fn run(
     let mut sink = Sink::new(format, TimeZone::system(), &mut *out);
     let mut last_code = 0;
     let mut has_failed = false;
-    let lines = Typed {
-        input: decoded(&mut lines).map_err(ShellError::Input)?,
-        line: VecDeque::new(),
+    // A byte-order mark names the encoding, whatever the locale is.
+    let has_mark = Encoding::for_bom(lines.fill_buf().map_err(ShellError::Input)?).is_some();
+    let (input, line) = (decoded(&mut lines).map_err(ShellError::Input)?, VecDeque::new());
+    let lines: Box<dyn BufRead> = match has_mark {
+        true => Box::new(input),
+        false => Box::new(BufReader::new(Typed { input, line })),
     };
-    let mut script = Script::new(BufReader::new(lines), format.surplus());
+    let mut script = Script::new(lines, format.surplus());
     while let Some(line) = script.next_command()? {
         match context.run_line(&line, &mut sink) {
             Ok(Flow::Go) if line.trim_ascii().is_empty() => {}

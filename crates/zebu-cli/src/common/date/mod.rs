@@ -228,6 +228,7 @@ mod tests {
             // `date` in the locales C, en_US, en_GB and en_CA, and with -R, -Ins and --rfc-3339.
             "Sat Jan 31 14:05:07 CET 2026",
             "Sat Jan 31 02:05:07 PM CET 2026",
+            "Saturday 31 January 2026 02:05:07 PM CET",
             "Sat 31 Jan 14:05:07 CET 2026",
             "Sat 31 Jan 2026 01:05:07 PM UTC",
             "Sat Jan 31 10:05:07 -03 2026",

@@ -8,13 +8,14 @@ use jiff::tz::TimeZone;
 use super::named_zone;
 
 /// The formats without their zones. A weekday must fit the date.
-const FORMATS: [&str; 15] = [
+const FORMATS: [&str; 16] = [
     // `date`, in English locales and with `-R`. Java prints the first too.
     "%a %b %d %T %Y",
     "%a %b %d %I:%M:%S %p %Y",
     "%a %d %b %T %Y",
     "%a %d %b %Y %T",
     "%a %d %b %Y %I:%M:%S %p",
+    "%A %d %B %Y %I:%M:%S %p",
     "%a, %d %b %Y %T",
     // systemd. The journal leaves the year out.
     "%a %F %T%.f",
