@@ -64,7 +64,7 @@ jobs:
       - name: Run the suites against the program that is shipped
         run: |
           shipped=target/cross/x86_64/x86_64-unknown-linux-gnu/shipped/zebu
-          cargo xtask test --no-skips --skip unit --skip long --skip searches --skip advice \
+          cargo xtask test --no-skips --skip unit --skip long --skip simulations --skip advice \
             --skip format --skip lint --zebu "$shipped"
           cargo xtask test --only room-memory --only kazoo-ensemble --only clickhouse --only packages --zebu "$shipped"
       - uses: actions/upload-artifact@v7

@@ -68,9 +68,9 @@ impl Kind {
 /// A part of the nightly run. Parts are independent, so each can have a machine of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
-    /// Simulated ensembles, the model of sessions, and the searches for fault switches
+    /// Simulated ensembles, the model of sessions, and the fault switches
     Simulator,
-    /// Fuzzing, and the crates' searches with new seeds
+    /// Fuzzing, and the crates' randomized tests with new seeds
     Inputs,
     /// Crashes, data directories, runbooks and backups
     Storage,

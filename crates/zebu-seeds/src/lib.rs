@@ -10,7 +10,7 @@
 //! | `ZEBU_TEST_SEEDS=100..` | as many seeds as the effort asks for, but from 100 on |
 //!
 //! Every function panics if a variable has any other value, so that a typing error does not pass for a long search. It
-//! also panics if the calling test is missing from `searches.txt`, because the long form would not run that test.
+//! also panics if the calling test is missing from `randomized.txt`, because the long form would not run that test.
 
 use std::ops::Range;
 use std::{env, fs, thread};
@@ -18,7 +18,7 @@ use std::{env, fs, thread};
 const EFFORT: &str = "ZEBU_TEST_EFFORT";
 const SEEDS: &str = "ZEBU_TEST_SEEDS";
 /// Read at run time, so that a new line does not compile all tests again.
-const SEARCHES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/searches.txt");
+const LIST: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/randomized.txt");
 /// The effort at which a search runs its full count.
 const LONG_FORM: u64 = 10;
 
@@ -147,10 +147,10 @@ fn assert_caller_is_listed() {
     // Cargo appends a hyphen and a hash to the program's name.
     let program = file.rsplit('/').next().and_then(|name| name.split('-').next());
     let name = format!("{}::{test}", program.unwrap_or_default());
-    let list = fs::read_to_string(SEARCHES).unwrap_or_else(|error| panic!("{SEARCHES}: {error}"));
+    let list = fs::read_to_string(LIST).unwrap_or_else(|error| panic!("{LIST}: {error}"));
     assert!(
         test == "main" || list.lines().any(|line| !line.is_empty() && name.starts_with(line)),
-        "this test takes seeds, so add a line to {SEARCHES}: {name}"
+        "this test takes seeds, so add a line to {LIST}: {name}"
     );
 }
 
@@ -200,6 +200,6 @@ mod tests {
     fn search_that_the_long_form_would_miss_is_refused() {
         let search = thread::Builder::new().name("unlisted".into()).spawn(|| range(10));
         let message = search.unwrap().join().unwrap_err().downcast::<String>().unwrap();
-        assert!(message.ends_with("searches.txt: zebu_seeds::unlisted"), "{message}");
+        assert!(message.ends_with("randomized.txt: zebu_seeds::unlisted"), "{message}");
     }
 }

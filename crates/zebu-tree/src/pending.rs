@@ -461,7 +461,7 @@ impl Pending {
         check(context.session_is_live, ErrorCode::SessionExpired)?;
         let path = deletable(&owned)?;
         // Refuse to delete a misplaced quota node, such as `/zookeeper/zookeeper_limits`, because the deletion would
-        // crash Java servers. Only a Java leader or an older version of zebu can have created such a node.
+        // crash Java servers. Only a Java leader can have created such a node.
         check(!quota::is_fatal(path), ErrorCode::BadArguments)?;
         let (parent_path, _) = path::split(path).ok_or(ErrorCode::BadArguments)?;
         let parent = self.node(tree, parent_path).ok_or(ErrorCode::NoNode)?;

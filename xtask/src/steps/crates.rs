@@ -16,10 +16,10 @@ const TEST: [&str; 4] = ["test", "--workspace", "--locked", "--no-fail-fast"];
 /// As in `.cargo/config.toml`, which gives the reason.
 const TESTS_AT_ONCE_MAX: usize = 4;
 
-/// The test programs with the longest searches. They use neither a clock nor sockets.
-const SEARCHES: [&str; 3] = ["campaign", "scenarios", "replay"];
+/// The test programs with the longest randomized tests. They use neither a clock nor sockets.
+const SIMULATIONS: [&str; 3] = ["campaign", "scenarios", "replay"];
 /// Lists the tests that take seeds. `zebu-seeds` fails every such test that is missing there.
-const SEEDED_TESTS: &str = "crates/zebu-seeds/searches.txt";
+const SEEDED_TESTS: &str = "crates/zebu-seeds/randomized.txt";
 /// Part of the name of each test that only searches for fault switches. Scenarios search for theirs if the variable is set.
 const FAULT_SEARCHES: &str = "injected_bugs_are_found";
 const FAULTS_VARIABLE: &str = "ZEBU_TEST_FAULTS";
@@ -39,14 +39,14 @@ pub(super) fn long_form(context: &Context) -> Result<Tally> {
     let metadata: Value = serde_json::from_str(&metadata)?;
     let mut targets = vec!["--lib", "--bins"];
     targets.extend(without_a_step(&metadata).into_iter().flat_map(|name| ["--test", name]));
-    let searches = fs::read_to_string(context.workspace().root().join(SEEDED_TESTS))?;
+    let seeded = fs::read_to_string(context.workspace().root().join(SEEDED_TESTS))?;
     let programs = build(context, &targets)?;
     let all = Vec::from_iter(
         programs
             .iter()
             .flat_map(|it| it.tests.iter().map(move |test| (it, test))),
     );
-    let left = all.iter().filter(|(program, test)| program.is_left(test, &searches));
+    let left = all.iter().filter(|(program, test)| program.is_left(test, &seeded));
     let names = BTreeSet::from_iter(left.map(|(_, test)| test.as_str()));
     // Cargo gives the same names to all programs, so a namesake in another program runs too.
     let expected = all.iter().filter(|(_, test)| names.contains(test.as_str())).count();
@@ -76,11 +76,11 @@ struct Program {
 }
 
 impl Program {
-    /// Returns whether the short form leaves the test out, or gives it only some of its seeds. `searches` is the text of
+    /// Returns whether the short form leaves the test out, or gives it only some of its seeds. `seeded` is the text of
     /// [`SEEDED_TESTS`].
-    fn is_left(&self, test: &str, searches: &str) -> bool {
+    fn is_left(&self, test: &str, seeded: &str) -> bool {
         let name = format!("{}::{test}", self.name);
-        let takes_seeds = searches.lines().any(|line| !line.is_empty() && name.starts_with(line));
+        let takes_seeds = seeded.lines().any(|line| !line.is_empty() && name.starts_with(line));
         !self.is_in_short_form || self.ignored.contains(test) || takes_seeds
     }
 }
@@ -128,10 +128,13 @@ fn output_of(command: &mut Command) -> Result<String> {
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// Runs the long form of [`SEARCHES`] at the lowest priority, without what [`fault_switches`] does.
-pub(super) fn searches(context: &Context) -> Result<Tally> {
+/// Runs the long form of [`SIMULATIONS`] at the lowest priority, without what [`fault_switches`] does.
+pub(super) fn simulations(context: &Context) -> Result<Tally> {
     let mut cargo = cargo::in_spare_time();
-    run_in_full(context, whole(&mut cargo, &SEARCHES).args(["--skip", FAULT_SEARCHES]))
+    run_in_full(
+        context,
+        whole(&mut cargo, &SIMULATIONS).args(["--skip", FAULT_SEARCHES]),
+    )
 }
 
 /// Lets the simulator search for each fault switch, always with the same seeds.
@@ -160,7 +163,7 @@ fn without_a_step(metadata: &Value) -> BTreeSet<&str> {
     let tests = targets.filter(|target| target["kind"][0] == "test");
     let names = tests.filter_map(|target| target["name"].as_str());
     names
-        .filter(|name| !SEARCHES.contains(name) && ![ADVICE, HOSTILE].contains(name))
+        .filter(|name| !SIMULATIONS.contains(name) && ![ADVICE, HOSTILE].contains(name))
         .collect()
 }
 
@@ -251,7 +254,7 @@ test result: FAILED. 3 passed; 1 failed; 2 ignored; 0 measured; 0 filtered out; 
         let target = |kind, name| json!({"kind": [kind], "name": name});
         let metadata = json!({"packages": [
             {"targets": [target("lib", "a"), target("test", "it"), target("test", ADVICE)]},
-            {"targets": [target("test", "it"), target("test", "new"), target("test", SEARCHES[0])]},
+            {"targets": [target("test", "it"), target("test", "new"), target("test", SIMULATIONS[0])]},
         ]});
         assert_eq!(without_a_step(&metadata), BTreeSet::from(["it", "new"]));
     }

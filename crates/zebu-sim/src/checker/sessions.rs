@@ -233,7 +233,7 @@ pub(crate) struct Given {
     pub(crate) is_new: bool,
     /// When the handshake started.
     pub(crate) since: u64,
-    /// The epoch in which the server is serving clients, unless its leader is current.
+    /// The epoch in which the server is serving clients, if its leader runs Java.
     pub(crate) java_epoch: Option<Epoch>,
     /// Whether this may be a local session, which exists on only one server.
     pub(crate) may_be_local: bool,

@@ -29,7 +29,7 @@ struct LastPacket {
     /// When the last bytes of the client have reached the server's machine.
     arrived_at: u64,
     timeout_ms: u64,
-    /// Whether the server and its observer master are current.
+    /// Whether the server and its observer master run zebu.
     is_zebu: bool,
 }
 
@@ -131,8 +131,8 @@ impl World {
         }
     }
 
-    /// Records whether connections can outlive the election in progress. They need not if a server takes part that is not
-    /// current, or has not served since its start or since it cut its log back or read its files again.
+    /// Records whether connections can outlive the election in progress. They need not if a server takes part that runs
+    /// Java, or has not served since its start or since it cut its log back or read its files again.
     pub(super) fn note_election(&mut self) {
         let mut running = self.servers.iter().filter(|server| server.process.is_some());
         if running.any(|server| !server.source.is_zebu || server.reloaded_at > server.source.since) {
