@@ -126,7 +126,7 @@ impl<O: Outside> Member<O> {
     /// Returns whether this server is a voter, or will become one through a pending reconfiguration. If so, other
     /// servers may rely on it to have stored its transactions durably.
     fn is_to_vote(&self) -> bool {
-        !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid)
+        !self.peer.is_observer() || self.peer.members().is_voter(self.config.sid) || self.was_asked_to_vote
     }
 
     /// Returns whether to log transactions.

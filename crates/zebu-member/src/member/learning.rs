@@ -271,6 +271,7 @@ impl<O: Outside> Member<O> {
             // Disconnect instead of acknowledging the new leader. This observer is being promoted to a voter, so the
             // leader would count on it to have every transaction on disk, but some of them are only in memory.
             LearnerEffect::SaveCurrentEpoch(_) if self.vouches_for_memory() => {
+                self.was_asked_to_vote = true;
                 self.follow_up(out, |peer, _, effects| {
                     peer.step_down(
                         "this server is becoming a voter, but part of its history is not on disk",

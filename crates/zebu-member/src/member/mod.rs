@@ -110,6 +110,9 @@ pub struct Member<O: Outside> {
     /// Whether some applied transactions are missing from the on-disk log, as happens on an observer with
     /// `syncEnabled=false`.
     is_disk_behind: bool,
+    /// Whether a leader has counted on this observer's log since it last served. Reloading forgets that leader's list,
+    /// which the next attempt brings only after the transactions.
+    was_asked_to_vote: bool,
     role: MemberRole,
     early_clients: EarlyClients<Conn<O>>,
     holding: Holding,
@@ -162,6 +165,7 @@ impl<O: Outside> Member<O> {
             last_read: None,
             was_member: config.was_member,
             is_disk_behind: false,
+            was_asked_to_vote: false,
             role: MemberRole::Looking,
             early_clients: EarlyClients::new(now.mono),
             holding: Holding::default(),

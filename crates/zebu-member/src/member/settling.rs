@@ -170,6 +170,7 @@ impl<O: Outside> Member<O> {
 
     /// Starts serving clients once a quorum has accepted the leader of `epoch`.
     pub(super) fn serve_epoch(&mut self, out: &mut O, role: MemberRole, epoch: Epoch) {
+        self.was_asked_to_vote = false;
         self.meet_leader(out, epoch);
         self.forget_wrong_leader(out);
         let leader = Some(NextLeader {
