@@ -241,6 +241,10 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[593_142_063, 593_123_915]),
         // It also missed a report that had waited at a paused observer master.
         ("swarm", &[740_132_028]),
+        // Damage rolled an identity back to the time before a Java leader, which no server can see.
+        ("swarm", &[760_022_599, 760_038_943]),
+        // An observer without a log, which a leader needed as a voter, dropped the same transactions again and again.
+        ("swarm", &[760_170_560]),
         // A Java leader that was cut off went on serving, because it counted a learner that was still joining.
         ("swarm", &[720_036_137]),
         // Voters that had served an empty tree backed the holder of the data in one election only.

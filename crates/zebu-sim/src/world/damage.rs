@@ -139,7 +139,11 @@ fn is_harmless_or_visible(intact: &SimDisk, damaged: &SimDisk) -> bool {
     // A plausible number cannot show that it is wrong.
     let is_same = |name, epoch| number(&before, name) == Number::Is(epoch);
     let has_promise = matches!(number(&before, "acceptedEpoch"), Number::Is(was) if was <= accepted_epoch);
+    // Nor can an older identity show that a Java leader has made it tentative since.
+    let says = |files, words| text(files, "zebu.ensemble").is_some_and(|text| text.contains(words));
+    let is_firm_again = says(&before, "=tentative") && (says(&files, "=founded") || says(&files, "=agreed"));
     match is_visible {
+        _ if is_firm_again => false,
         true => has_promise || is_contradiction || !matches!(accepted, Number::Is(_)),
         // An older copy of a log can also bring back what was truncated.
         false => has_promise && is_same("currentEpoch", current_epoch) && last == readable(intact),
