@@ -57,6 +57,13 @@ class Release:
         manifest = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "labels": labels}, **fields}
         self.kubectl("apply", "--validate=false", "-f-", input=json.dumps(manifest))
 
+    def delete_pods(self, *arguments: str) -> None:
+        """Waits until the pods are gone. kubectl's own wait never ends if a pod of the same name returns too soon."""
+        before = {pod["metadata"]["name"]: pod["metadata"]["uid"] for pod in self.pods()}
+        names = self.kubectl("delete", "pods", *arguments, "--wait=false", "-oname").split()
+        deleted = {uid for name, uid in before.items() if f"pod/{name}" in names}
+        until("the pods are gone", lambda: deleted.isdisjoint(pod["metadata"]["uid"] for pod in self.pods()))
+
     def remove(self):
         """Keeps the logs and the events."""
         shutil.copytree("/var/log/pods", "/run/logs/pods", dirs_exist_ok=True)

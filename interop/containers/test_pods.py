@@ -51,11 +51,11 @@ def test_upgrades_and_deleted_pods_lose_nothing(release):
         assert not before & set(release.ready().values()), "each pod has a new address"
         pauses.append(writer.pause)
     with writer.during("leader's pod deleted"):
-        release.kubectl("delete", "pod", release.leader())
+        release.delete_pods(release.leader())
         release.serving()
     assert "FailedPreStopHook" not in release.kubectl("get", "events")
     with writer.during("all pods deleted", keeps_session=False):
-        release.kubectl("delete", "pods", "--all")
+        release.delete_pods("--all")
         release.serving()
     assert max(pauses) < PAUSE_MAX_S
 
