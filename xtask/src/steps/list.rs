@@ -803,10 +803,10 @@ pub const STEPS: &[Step] = &[
         name: "benchmark",
         what: "the benchmark still measures one load on zebu and Java, alone and as an ensemble",
         tier: Search(Part::Soak),
-        seconds: 0,
+        seconds: 104,
         needs: &[Need::Java, Need::MavenZooKeeper],
         machine: Machine::Alone("keeps all cores busy"),
-        run: Suites(&["bench --profile quick --java 3.9 --parts speed,ensemble --only 100 --seconds 1"]),
+        run: Suites(&["bench --profile quick --java 3.9 --parts speed,ensemble --only 256 --seconds 1"]),
     },
     Step {
         name: "soak",

@@ -164,7 +164,8 @@ pub(super) fn errors(member: &Member) -> Vec<String> {
 
 fn is_error(line: &str, next: &str, is_java: bool) -> bool {
     // The line that names the exception may be missing, if the server was stopped right after the `ERROR` line.
-    let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || next.is_empty());
+    let is_cut_off = next.is_empty() || next.contains(BEGIN);
+    let is_known = |known: &Tolerated| line.contains(known.line) && (next.contains(known.next) || is_cut_off);
     line.contains(" ERROR ") && !(is_java && TOLERATED.iter().any(is_known))
 }
 
