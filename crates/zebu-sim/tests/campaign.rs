@@ -245,6 +245,8 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[760_022_599, 760_038_943]),
         // An observer without a log, which a leader needed as a voter, dropped the same transactions again and again.
         ("swarm", &[760_170_560]),
+        // A removed server stays out if Java has made the remaining voters forget the id.
+        ("swarm", &[780_005_601, 780_013_974, 780_056_545]),
         // A Java leader that was cut off went on serving, because it counted a learner that was still joining.
         ("swarm", &[720_036_137]),
         // Voters that had served an empty tree backed the holder of the data in one election only.

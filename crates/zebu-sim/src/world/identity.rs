@@ -45,7 +45,11 @@ impl World {
             matches!(mismatch, Mismatch::Lacks(zxid) if self.checker.has_had_empty_leader || is_given_up(zxid));
         // A Java leader does not show its proposals. While it cannot commit them, a learner that has them can only wait.
         let is_waiting = matches!(mismatch, Mismatch::Ahead(zxid) if zxid > self.checker.state().0);
-        match private.has_other_history || is_lacking || is_waiting {
+        // Java passes no id on, so the remaining voters can agree on another one than a removed server has.
+        let has_run_java = self.servers.iter().any(|server| server.private.has_run_java);
+        let is_removed = !self.newest_config().members.contains_key(sid);
+        let is_forgotten = mismatch == Mismatch::OtherEnsemble && has_run_java && is_removed;
+        match private.has_other_history || is_lacking || is_waiting || is_forgotten {
             true => Ok(()),
             false => Err(self.violation(format!("server {sid} refuses its own ensemble: {mismatch:?}"))),
         }

@@ -27,6 +27,8 @@ const EXPECTED_LOG: &str = "zebu.expected";
 pub(super) struct Private {
     /// Whether the current process is a Java server. If no process is running, this refers to the last one.
     pub(super) is_java: bool,
+    /// Whether any process of this server was a Java server.
+    pub(super) has_run_java: bool,
     /// Whether the next startup must use the simulated Java server instead of zebu. Set by scripted scenarios.
     pub(super) must_be_java: bool,
     /// Whether the files on disk were last used by a Java server rather than by zebu.
@@ -85,6 +87,7 @@ impl World {
         // Java votes with whatever it finds after a lost disk, so no guarantee covers that.
         let may_be_java = server.was_trusted && !private.has_damage && (server.is_refilled || !self.plan.autocreates);
         private.is_java = wants_java && found.is_ok() && may_be_java;
+        private.has_run_java |= private.is_java;
         let known = private_files(disk);
         let known = known
             .into_iter()
