@@ -247,7 +247,8 @@ impl World {
             }
             // What a server has sent on a link still arrives after that server has given the link up. A paused observer
             // master passes it on when it continues.
-            let is_unread = |link: &Link| !self.is_voter(index) && self.servers[link.leader.server].woke_at > self.now;
+            let has_master = self.plan.has_observer_masters && !self.is_voter(index);
+            let is_unread = |link: &Link| has_master && self.servers[link.leader.server].woke_at > self.now;
             let is_late = |link: &Link| link.last_arrival() > self.now + STALL_MS || is_unread(link);
             let is_held_up = |link: &Link| link.learner.server == index && is_late(link);
             if self.is_stalled(index) || self.conns.values().any(is_held_up) {
