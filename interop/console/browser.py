@@ -6,9 +6,11 @@ import os
 import subprocess
 import tempfile
 import time
+from collections.abc import Callable
 from pathlib import Path
 
 ANSWER_SECONDS = 20
+ATTEMPTS = 3
 FLAGS = [
     "--headless=new",
     "--remote-debugging-pipe",
@@ -40,14 +42,29 @@ class Driver:
 
     def wait(self, what, script, seconds=ANSWER_SECONDS):
         """Waits until an expression is true, and returns its value."""
-        end = time.monotonic() + seconds
+        end, last = time.monotonic() + seconds, ""
         while True:
-            value = self.run(f"(() => {{ try {{ const found = {script}; return found instanceof Node || found }} catch {{ return null }} }})()")
-            if value:
-                return value
+            try:
+                if value := self.run(f"(() => {{ try {{ const found = {script}; return found instanceof Node || found }} catch {{ return null }} }})()"):
+                    return value
+            except Failure as failure:
+                # The browser refuses scripts while it replaces the page.
+                last = f" ({failure})"
             if time.monotonic() > end:
-                raise Failure(f"not within {seconds} s: {what}")
+                raise Failure(f"not within {seconds} s: {what}{last}")
             time.sleep(0.05)
+
+    def activate(self, what: str, target: str, aim: str, act: Callable[[object], None]) -> None:
+        """Evaluates `aim` for the element `found`, and passes the result to `act`, until that element gets a click.
+
+        The page may move or replace the element between the two steps. A user would then try again too.
+        """
+        listen = "found.addEventListener('click', () => { window.isMissed = false }, { once: true })"
+        for _ in range(ATTEMPTS):
+            act(self.wait(what, f"((found) => (window.isMissed = true, {listen}, {aim}))({target})"))
+            if self.wait("the page answers", "[window.isMissed ?? false]") == [False]:
+                return
+        raise Failure(f"missed {ATTEMPTS} times: {what}")
 
 
 class Browser(Driver):
@@ -157,12 +174,13 @@ class Browser(Driver):
 
     def click(self, selector):
         """Clicks where the element is, as a user does."""
-        x, y = self.wait(f"{selector} can be clicked", f"""(() => {{
-            const box = document.querySelector({json.dumps(selector)}).getBoundingClientRect();
-            return box.width ? [box.x + box.width / 2, box.y + box.height / 2] : null;
-        }})()""")
-        for kind in ["mousePressed", "mouseReleased"]:
-            self.send("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=1)
+
+        def click_at(place: list[float]) -> None:
+            for kind in ["mousePressed", "mouseReleased"]:
+                self.send("Input.dispatchMouseEvent", type=kind, x=place[0], y=place[1], button="left", clickCount=1)
+
+        middle = "((box) => box.width && [box.x + box.width / 2, box.y + box.height / 2])(found.getBoundingClientRect())"
+        self.activate(f"{selector} can be clicked", f"document.querySelector({json.dumps(selector)})", middle, click_at)
 
     def downloads(self):
         """Returns the folder in which the following downloads are saved."""

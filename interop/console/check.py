@@ -322,7 +322,8 @@ def report(browser, name, run, *arguments):
         run(browser, *arguments)
         expect(not browser.problems, f"errors in the page: {browser.problems}")
     except Failure as failure:
-        print(f"FAILED {name}: {failure}", flush=True)
+        shown = browser.run("(document.querySelector('dialog[open]') ?? document.querySelector('.node') ?? document.body)?.innerText")
+        print(f"FAILED {name}: {failure}; the page shows {shown!r:.400}", flush=True)
         browser.problems.clear()
     else:
         print(f"ok {name} ({time.monotonic() - begin:.1f} s)", flush=True)

@@ -74,8 +74,11 @@ class Client:
     def delete(self, path: str) -> None:
         self.call(DELETE, path, struct.pack(">i", -1))
 
+    def sync(self) -> None:
+        self.call(SYNC, "/")
+
     def get(self, path: str) -> bytes:
-        self.call(SYNC, path)
+        self.sync()
         reply = self.call(GET_DATA, path, b"\0")
         return reply[4 : 4 + struct.unpack_from(">i", reply)[0]]
 
@@ -84,7 +87,7 @@ class Client:
 
     def take_events(self) -> list[str]:
         """Returns the paths of the events of all writes so far."""
-        self.call(SYNC, "/")
+        self.sync()
         events, self.events = self.events, []
         return events
 

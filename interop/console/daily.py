@@ -27,12 +27,6 @@ def schemes(visit, *paths):
     return [" ".join(entry["scheme"] for entry in node(visit, path)["acl"]) for path in paths]
 
 
-def show(visit, path):
-    """Opens a node that a client of another member has just made."""
-    visit.open(path)
-    visit.sees(".node .stat", "czxid")
-
-
 def choose(visit, selector, text):
     field = f"document.querySelector({json.dumps(selector)})"
     events = "['input', 'change'].map((name) => field.dispatchEvent(new Event(name, { bubbles: true })))"
@@ -109,7 +103,7 @@ def upload_leaves_acls_alone_and_lists_their_changes_first(visit):
     visit.client.create(f"/staging/z{MARKUP}", b"new")
     visit.client.create(f"/production/z{MARKUP}", b"old", acl=PROTECTED)
     folder = visit.browser.downloads()
-    show(visit, "/staging")
+    visit.open("/staging")
     visit.press("Download")
     visit.sees("dialog", "Download /staging")
     visit.press("Download")
@@ -133,7 +127,7 @@ def upload_leaves_acls_alone_and_lists_their_changes_first(visit):
 def folder_of_plain_files_is_uploaded_and_downloaded(visit):
     files = {"shop/solrconfig.xml": b"<a>\r\n</a>", "shop/lang/词.txt": bytes(range(256)), "shop/lang/empty": b""}
     visit.client.create("/configs", acl=PROTECTED)
-    show(visit, "/configs")
+    visit.open("/configs")
     visit.press("Upload")
     attach_folder(visit, files)
     visit.fill("dialog .path", "/configs/new/shop")
@@ -141,21 +135,21 @@ def folder_of_plain_files_is_uploaded_and_downloaded(visit):
     visit.sees(".review", "6 to create")
     visit.inspect("upload-folder")
     confirm(visit, "Import")
-    visit.sees(".node h1", "/configs/new/shop")
+    visit.arrives("/configs/new/shop")
     same(schemes(visit, "/configs/new", "/configs/new/shop/lang/词.txt"), ["ip", "ip"], "the ACLs")
 
     # A second upload leaves alone what files cannot express: the value of a folder, and ACLs.
     visit.client.set("/configs/new/shop", b"trusted")
     visit.client.create("/configs/new/shop/open")
     files |= {"shop/solrconfig.xml": b"<b/>", "shop/open/a": b"a", "shop/lang/zknode.data": b"own"}
-    show(visit, "/configs/new")
+    visit.open("/configs/new")
     visit.press("Upload")
     attach_folder(visit, files)
     toggle(visit, "[name=overwrite]")
     visit.press("Preview")
     visit.sees(".review", "Znodes of /configs/new/shop: 1 to create; 2 to overwrite; 4 already the same")
     confirm(visit, "Import")
-    visit.sees(".node h1", "/configs/new/shop")
+    visit.arrives("/configs/new/shop")
     same(
         (visit.client.get("/configs/new/shop/lang"), schemes(visit, "/configs/new/shop/open/a")), (b"own", ["world"]), "the nodes"
     )
@@ -181,7 +175,7 @@ def newest_child_is_reached_and_only_children_are_deleted(visit):
     visit.client.create("/log", b"kept")
     for _ in range(120):
         visit.client.create("/log/log-", flags=2)
-    show(visit, "/log")
+    visit.open("/log")
     visit.sees(".children .detail", "1 to 50 of 120")
     visit.press("Last")
     visit.sees(".children tbody tr:last-child", "log-0000000119")
@@ -200,25 +194,25 @@ def url_becomes_one_encoded_name(visit):
     encoded = "override%3A%2F%2F0.0.0.0%2Fshop.Orders%3Fa%3D1%26b%3D*%7E"
     visit.client.create("/dubbo")
     for above in ("", "shop.Orders/configurators/"):
-        show(visit, "/dubbo")
+        visit.open("/dubbo")
         visit.press("New child")
         visit.fill("dialog input.path", f" {above}override://0.0.0.0/shop.Orders?a=1&b=*~ ")
         visit.sees("dialog .detail", encoded)
         visit.inspect("new-url")
         visit.press("Create")
-        visit.sees(".node h1", f"/dubbo/{above}{encoded}")
+        visit.arrives(f"/dubbo/{above}{encoded}")
 
 
 def new_child_takes_a_file_and_the_acl_of_its_parent(visit):
     content = bytes(range(256)) + b"\r\n"
     visit.client.create("/vault", acl=PROTECTED)
-    show(visit, "/vault")
+    visit.open("/vault")
     visit.press("New child")
     visit.sees("dialog", "/vault has: ip: 127.0.0.1 (everything)")
     attach(visit, "key.bin", content)
     visit.inspect("new-child")
     visit.press("Create")
-    visit.sees(".node h1", "/vault/key.bin")
+    visit.arrives("/vault/key.bin")
     same((visit.client.get("/vault/key.bin"), schemes(visit, "/vault/key.bin")), (content, ["ip"]), "the child")
 
 
@@ -226,7 +220,7 @@ def value_is_downloaded_and_uploaded_as_a_plain_file(visit):
     before = b"\xef\xbb\xbf<a>\r\n<b/>\r\n</a>\n"
     visit.client.create("/schema.xml", before)
     folder = visit.browser.downloads()
-    show(visit, "/schema.xml")
+    visit.open("/schema.xml")
     visit.press("Download value")
     same(downloaded(folder, "schema.xml"), before, "the file")
     visit.press("Upload value")
@@ -320,7 +314,7 @@ def subtree_is_copied_compared_renamed_and_protected(visit):
     visit.client.create("/solr")
     visit.client.create("/solr/a", b"x=1\ny=2\n", acl=PROTECTED)
     visit.client.set("/solr/a", b"x=1\ny=3\n")
-    show(visit, "/solr")
+    visit.open("/solr")
     visit.press("Copy")
     visit.fill("dialog .path", "/staging")
     visit.press("Preview")
@@ -333,12 +327,12 @@ def subtree_is_copied_compared_renamed_and_protected(visit):
     same(visit.client.take_events(), [], "the events of a preview")
     visit.inspect("copy")
     confirm(visit, "Copy")
-    visit.sees(".node h1", "/solr2")
+    visit.arrives("/solr2")
     visit.press("Move or rename")
     visit.fill("dialog .path", "/solr3")
     visit.press("Preview")
     confirm(visit, "Move")
-    visit.sees(".node h1", "/solr3")
+    visit.arrives("/solr3")
     same([child["name"] for child in visit.server.read("children?path=/&at=solr&count=2")["children"]], ["solr", "solr3"], "/")
     same((node(visit, "/solr3/a")["stat"]["version"], schemes(visit, "/solr3", "/solr3/a")), (1, ["world", "ip"]), "the copy")
 
@@ -372,8 +366,6 @@ def deleted_node_is_restored_with_its_acl_and_version(visit):
         visit.client.set("/lost", b"\xff%d" % number)
     visit.client.delete("/lost")
     visit.client.delete(visit.client.create("/lost-lock", flags=1))
-    visit.client.create("/last")
-    show(visit, "/last")
     for path in ("/lost-lock", "/lost"):
         visit.open(path)
         visit.sees(".node", "If this znode was deleted")
@@ -399,7 +391,7 @@ def history_of_a_member_that_got_the_whole_tree_names_the_others(visit):
         visit.sees("#here", f"Server {late.id}")
         visit.log_in("super", "secret")
         visit.sees("#account", "(superuser)")
-        show(visit, "/early")
+        visit.open("/early")
         visit.press("Show history")
         names = ", ".join(f"server {id} (127.0.0.1)" for id in sorted(server.id for server in members if server is not late))
         visit.sees(".versions .detail", "when it receives the whole tree")
@@ -414,12 +406,12 @@ def visitor_without_the_history_undoes_a_delete(visit):
     visit.log_in("alice", "secret")
     visit.sees("#account", "alice")
     visit.client.create("/slip", b"\0kept", acl=PROTECTED)
-    show(visit, "/slip")
+    visit.open("/slip")
     visit.press("Delete")
     visit.sees("dialog", "Delete this znode?")
     visit.press("Delete")
     visit.closes()
-    visit.browser.wait("the parent is shown", "document.querySelector('.node h1').textContent === '/'")
+    visit.arrives("/")
     visit.open("/slip")
     visit.press("Show history")
     visit.press("Restore")
@@ -433,11 +425,11 @@ def visitor_without_the_history_undoes_an_edit_at_a_pasted_path(visit):
     visit.log_in("alice", "secret")
     visit.sees("#account", "alice")
     visit.client.create("/typo", b"right")
-    show(visit, "/typo")
-    show(visit, "/")
+    visit.open("/typo")
+    visit.open("/")
     visit.fill(".side [type=search]", " /typo ")
     visit.browser.press("Enter")
-    visit.browser.wait("the path has no spaces", "document.querySelector('.node h1').textContent === '/typo'")
+    visit.arrives("/typo")
     visit.sees(".node pre", "right")
     visit.press("Edit data")
     visit.sees(".editor", "Review and save")
@@ -463,7 +455,7 @@ def search_finds_decoded_names_and_readable_values(visit):
     for name, value in forms.items():
         visit.client.create(f"/found/{name}", value)
     visit.client.create("/found/secret", text.encode(), acl=UNREADABLE)
-    show(visit, "/found")
+    visit.open("/found")
     visit.sees(".children", "192.0.2.4")
     visit.browser.run("location.hash = '#/nodes'")
     same(search(visit, "192.0.2.4:20880/shop", "1 name contains"), [provider], "the names")
@@ -486,7 +478,7 @@ def holder_of_a_lock_is_marked_only_where_it_is_certain(visit):
         visit.client.create(f"/{name}")
         holder = owner.create(f"/{name}/lock-", **first)
         owner.create(f"/{name}/lock-", flags=EPHEMERAL_SEQUENTIAL)
-        show(visit, f"/{name}")
+        visit.open(f"/{name}")
         visit.sees(".children tbody tr:nth-child(2)", owner.session)
         same(visit.texts(".children .badge"), [], "the marks")
         visit.sees(".children .detail", "Nobody is marked")

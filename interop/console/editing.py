@@ -45,12 +45,14 @@ class Visit:
         self.others, self.port = others, others[0].client_port
         self.client = Client(self.port)
         self.client.watch_everything()
+        self.neighbour = Client(server.client_port, 30_000)
 
     def __enter__(self):
         return self
 
     def __exit__(self, *_):
         self.client.close()
+        self.neighbour.close()
 
     def perform(self, check):
         self.browser.run("document.querySelectorAll('dialog').forEach((dialog) => dialog.close())")
@@ -73,8 +75,7 @@ class Visit:
         buttons = "[...(document.querySelector('dialog[open]') ?? document).querySelectorAll('button')]"
         usable = "found.checkVisibility() && !found.closest('[inert]')"
         button = f"{buttons}.find((found) => found.textContent.startsWith({json.dumps(label)}) && {usable})"
-        self.browser.wait(f"there is a button {label}", f"({button}.focus(), true)")
-        self.browser.press("Enter")
+        self.browser.activate(f"there is a button {label}", button, "found.focus(), true", lambda _: self.browser.press("Enter"))
 
     def fill(self, selector, text):
         field = f"document.querySelector({json.dumps(selector)})"
@@ -94,8 +95,15 @@ class Visit:
         self.browser.press("Enter")
 
     def open(self, path):
+        """Opens a node, once the visited member has all writes so far."""
+        self.neighbour.sync()
         self.browser.run(f"location.hash = {json.dumps('#/nodes' + urllib.parse.quote(path))}")
-        self.browser.wait(f"{path} is shown", f"document.querySelector('.node h1').textContent === {json.dumps(path)}")
+        self.arrives(path)
+
+    def arrives(self, path):
+        # The actions are inert while the details are those of the previous node.
+        shown = f"document.querySelector('.node h1').textContent === {json.dumps(path)}"
+        self.browser.wait(f"{path} is shown", f"{shown} && !document.querySelector('.node .actions').inert")
 
     def edit(self, path, data):
         self.client.create(path, data)
@@ -295,6 +303,7 @@ def subtree_is_downloaded_deleted_and_uploaded(visit):
             os.kill(visit.server.process, signal.SIGCONT)
         visit.closes()
         same(len(visit.client.take_events()), 5, "the events of the delete")
+        visit.arrives("/")
         visit.press("Upload")
         visit.sees("dialog", "Upload a subtree")
         field = visit.browser.send("Runtime.evaluate", expression="document.querySelector('[type=file]')")["result"]

@@ -165,8 +165,9 @@ pub(crate) fn step(
     let outcome = Context::new(workspace.clone(), name, Some(progress.clone())).and_then(|context| {
         let outcome = run(&context);
         if !matches!(&outcome, Ok(tally) if tally.failed == 0) {
-            show_log(progress, &context);
-            said = context.announced();
+            let log = show_log(progress, &context);
+            // Often only the end of the output is kept, so that must say something about each failure.
+            said = Some(context.announced()).filter(|lines| !lines.is_empty()).unwrap_or(log);
         }
         outcome
     });
@@ -208,10 +209,10 @@ fn judge(progress: &Progress, name: &str, outcome: Result<Tally>, took: Duration
     }
 }
 
-/// Prints the complete log of a failed step.
-fn show_log(progress: &Progress, context: &Context) {
+/// Prints and returns the complete log of a failed step.
+fn show_log(progress: &Progress, context: &Context) -> Vec<String> {
     let bytes = fs::read(context.log_path()).unwrap_or_default();
-    for line in String::from_utf8_lossy(&bytes).lines() {
-        progress.line(&format!("    | {line}"));
-    }
+    let lines = Vec::from_iter(String::from_utf8_lossy(&bytes).lines().map(str::to_owned));
+    lines.iter().for_each(|line| progress.line(&format!("    | {line}")));
+    lines
 }

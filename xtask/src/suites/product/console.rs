@@ -123,10 +123,11 @@ fn use_console(context: &Context, ensemble: &mut Ensemble, admin_ports: u16, whi
         }
         checks.join().ok().context("the thread of the checks has panicked")?
     })?;
-    let count = |result: &str| output.lines().filter(|line| line.starts_with(result)).count() as u64;
+    let lines = |result| output.lines().filter(move |line| line.starts_with(result));
+    lines("FAILED ").for_each(|line| context.announce(line));
     let tally = Tally {
-        passed: count("ok "),
-        failed: count("FAILED "),
+        passed: lines("ok ").count() as u64,
+        failed: lines("FAILED ").count() as u64,
     };
     ensure!(success && tally.passed > 0, "the checks have not been completed");
     Ok(tally)
