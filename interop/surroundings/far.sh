@@ -1,5 +1,6 @@
 #!/bin/sh
 # Gives all traffic to 127.0.0.1 a round trip of 20 ms and an MTU of 1,500, and then runs the command, if there is one.
+# Only a client that sends from 127.0.0.9 stays near.
 #
 # Usage: far.sh LONG_LINK [COMMAND...]
 #
@@ -22,6 +23,7 @@ for setting in far/route_localnet=1 far/accept_local=1 far/rp_filter=0 all/rp_fi
 done
 # A packet that is sent here goes to the device, and only on its return to the table of local addresses.
 ip route add 127.0.0.1 dev far src 127.0.0.1 table 10
+ip rule add preference 5 from 127.0.0.9 lookup local
 ip rule add preference 10 iif lo lookup 10
 ip rule add preference 20 lookup local
 ip rule del preference 0

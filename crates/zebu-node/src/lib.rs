@@ -70,7 +70,10 @@ pub use read::many::{LongRead, MULTI_READ_BYTES, may_copy_much};
 pub use read::split::{SplitRead, SplitRefusal};
 pub use read::{After, Reader, Replica, WatchAccess, WatchesResumed, encode_multi_error, encode_refusal};
 pub use read_gate::ReadGate;
-pub use room::{Buffer, DiskState, MemoryShares, MemoryUse, Room, Shortage, SinceSnapshot, Volume};
+pub use room::{
+    Advance, Buffer, DiskState, MemoryShares, MemoryUse, Pace, Pool, Room, Shortage, SinceSnapshot, TicketId, Volume,
+    Wish,
+};
 pub use session::{Expired, SessionHandle, SessionTracker, bucket_end};
 pub use standalone::Standalone;
 pub use watch::{Fired, Swept, WatchCounts, WatchCursor, WatchMode, WatchTable, WatchTotals, WatchesFired};

@@ -22,6 +22,7 @@ pub struct SessionHandle {
     confirmed_activity_ms: AtomicU64,
     is_closing: AtomicBool,
     is_local: AtomicBool,
+    was_slow: AtomicBool,
 }
 
 impl SessionHandle {
@@ -34,6 +35,7 @@ impl SessionHandle {
             confirmed_activity_ms: AtomicU64::new(0),
             is_closing: AtomicBool::new(false),
             is_local: AtomicBool::new(false),
+            was_slow: AtomicBool::new(false),
         }
     }
 
@@ -65,6 +67,16 @@ impl SessionHandle {
     #[must_use]
     pub fn is_closing(&self) -> bool {
         self.is_closing.load(Ordering::Relaxed)
+    }
+
+    /// Notes that the client's connection was closed to make room for a faster one.
+    pub fn mark_as_slow(&self) {
+        self.was_slow.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether [`SessionHandle::mark_as_slow`] was called since the last call of this method.
+    pub fn take_slow_mark(&self) -> bool {
+        self.was_slow.swap(false, Ordering::Relaxed)
     }
 
     /// Lets the session accept requests again, because its end was lost with a leadership.

@@ -167,7 +167,9 @@ pub(crate) fn step(
         if !matches!(&outcome, Ok(tally) if tally.failed == 0) {
             let log = show_log(progress, &context);
             // Often only the end of the output is kept, so that must say something about each failure.
-            said = Some(context.announced()).filter(|lines| !lines.is_empty()).unwrap_or(log);
+            said = Some(context.announced())
+                .filter(|lines| !lines.is_empty())
+                .unwrap_or(log);
         }
         outcome
     });

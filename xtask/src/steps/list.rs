@@ -788,6 +788,18 @@ pub const STEPS: &[Step] = &[
         run: Function(room::memory_step),
     },
     Step {
+        name: "neighbours",
+        what: "a healthy client, near or far, is served in time beside 10 and 1,000 clients of every speed",
+        tier: Nightly(Part::Limits),
+        seconds: 300,
+        needs: &[Need::CCompiler, Need::Tunnels],
+        machine: Machine::Alone("measures how long the client waits"),
+        run: Suites(&[
+            "memory --neighbours --mib 256 --servers 1 --shapes large --disks fast",
+            "memory --neighbours --mib 128 --servers 1 --shapes large --disks fast --far",
+        ]),
+    },
+    Step {
         name: "memory-long",
         what: "the sweep keeps the limit with other sizes, contents and disks than in CI, and on ensembles",
         tier: Search(Part::Limits),

@@ -123,6 +123,23 @@ impl Replica {
                 .is_some_and(|request| self.long_lists(&request).is_ok_and(|long| !long.is_empty()))
     }
 
+    /// Returns how many bytes the values in the reply to a multiRead would copy, or 0 if they could never fit. This costs
+    /// much less than building the reply.
+    #[must_use]
+    pub fn batched_value_bytes<C>(&self, reader: &Reader<'_, C>, body: &[u8]) -> usize {
+        /// The header of a result, the length of its value, and its stat.
+        const RESULT_BYTES: usize = 9 + 4 + 68;
+        let Ok(request) = Request::decode(OpCode::MultiRead, body) else {
+            return 0;
+        };
+        let reads = reads_in(&request).filter(|read| read.kind == ReadKind::GetData);
+        let lengths = reads.filter_map(|read| Some(self.readable(reader, &read.path).ok()?.data().len()));
+        let bytes = lengths
+            .map(|len| RESULT_BYTES + if len < SHARED_BYTES_MIN { len } else { 0 })
+            .sum();
+        fits(bytes, self.budget().bytes_max).map_or(0, |()| bytes)
+    }
+
     /// Like [`Replica::read_names`], for a request that [needs portions](Replica::needs_portions). Returns `None`,
     /// without a reply, if the request is too large for one moment and [may be split](Replica::may_split).
     #[allow(clippy::too_many_arguments, reason = "those of `read`, and the lists")]

@@ -24,11 +24,12 @@ pub enum Buffer {
     /// Large requests that are arriving. Further ones stay in their sockets.
     Frames,
     /// The same for `setWatches` and multiRead above `jute.maxbuffer`, and the length of one such request. The C client
-    /// sends all its watches in one. The console takes its room for a whole subtree here too. One more file, of up to an
-    /// eighth of this buffer, can wait for that room.
+    /// sends all its watches in one. The console takes its room for a whole subtree here too.
     LongFrames,
     /// Compressed blocks that are arriving, with their content.
     Blocks,
+    /// The large bodies of the console's requests, from their arrival until their work is done.
+    Bodies,
     /// Replies that are being built, or that their clients have not read.
     Replies,
     /// Watch events that their clients have not read.
@@ -63,6 +64,7 @@ impl Buffer {
             Self::Frames => (256 * MIB, 32),
             Self::LongFrames => (256 * MIB, 16),
             Self::Blocks => (128 * MIB, 64),
+            Self::Bodies => (64 * MIB, 64),
             Self::Replies => (384 * MIB, 12),
             Self::Events => (384 * MIB, 6),
             Self::Listings => (usize::MAX, 24),
@@ -125,7 +127,8 @@ mod tests {
                 Requests => Some(Frames),
                 Frames => Some(LongFrames),
                 LongFrames => Some(Blocks),
-                Blocks => Some(Replies),
+                Blocks => Some(Bodies),
+                Bodies => Some(Replies),
                 Replies => Some(Events),
                 Events => Some(Listings),
                 Listings => Some(Endings),
@@ -147,7 +150,7 @@ mod tests {
             assert!(shares.data_bytes() + sum(shares) <= mib * MIB, "{mib} MiB");
         }
         let smallest = MemoryShares::of(64 * MIB).with_cut_arrears(true);
-        assert!(smallest.data_bytes() + sum(smallest) <= 68 * MIB);
+        assert!(smallest.data_bytes() + sum(smallest) <= 70 * MIB);
     }
 
     #[test]

@@ -7,6 +7,7 @@ mod allowance;
 mod buffers;
 mod disk;
 mod memory;
+mod pool;
 mod sockets;
 
 pub use zebu_proto::quorum::Shortage;
@@ -15,6 +16,7 @@ pub(crate) use self::allowance::Allowance;
 pub use self::buffers::Buffer;
 pub use self::disk::{DiskState, SinceSnapshot, Volume};
 pub use self::memory::{MemoryShares, MemoryUse};
+pub use self::pool::{Advance, Pace, Pool, TicketId, Wish};
 
 /// The room that a server has left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

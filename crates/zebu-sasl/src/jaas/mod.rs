@@ -13,6 +13,7 @@
 
 mod tokens;
 
+use std::collections::HashSet;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -321,10 +322,13 @@ fn entry(path: &Path, tokens: &mut Tokens<'_>, properties: Properties<'_>) -> Fo
         text::check(&name)
             .and(text::check(&value))
             .map_err(|error| (tokens.line(), error.into()))?;
-        // If an option is repeated, the last value wins.
-        options.retain(|(other, _)| *other != name);
         options.push((name, value.into()));
     }
+    // If an option is repeated, the last value wins.
+    let mut later = HashSet::new();
+    options.reverse();
+    options.retain(|(name, _)| later.insert(name.clone()));
+    options.reverse();
     tokens.semicolon("the last option")?;
     Ok(Entry {
         path: path.to_owned(),

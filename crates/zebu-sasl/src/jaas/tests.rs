@@ -138,3 +138,11 @@ fn properties_are_replaced_in_the_path() {
     assert_eq!(locate("=file:${conf}${/}jaas.conf"), Path::new("/etc/zk/jaas.conf"));
     assert_eq!(locate("${other}/jaas.conf"), Path::new("${other}/jaas.conf"));
 }
+
+/// A comparison of each user with all others would take minutes.
+#[test]
+fn very_many_users_are_read_and_the_last_password_wins() {
+    let users = String::from_iter((0..200_000).map(|number| format!("user_{number}=old ")));
+    let text = format!("Server {{ a.B required {users} user_7=new; }};");
+    assert_eq!(option(text.as_bytes(), "user_7"), "new");
+}

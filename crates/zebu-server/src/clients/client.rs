@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::net::tcp::OwnedReadHalf;
-use zebu_node::{Close, ConnId};
-use zebu_proto::{Millis, OpCode};
+use zebu_node::{Close, ConnId, Connection as _};
+use zebu_proto::OpCode;
 use zebu_tls::Records;
 
 use self::dialect::Untranslated;
@@ -24,11 +24,13 @@ use crate::clients::requests::{Flow, Handled, Requests};
 use crate::connection::accepted::{Accepted, DRAIN_TIMEOUT, LINGER_TIMEOUT, prepare};
 use crate::connection::admission::Place;
 use crate::connection::conn::{Conn, ConnHandle};
-use crate::connection::frame_room::{FrameRoom, Reserved, Reserving};
 use crate::connection::limits::PARTIAL_BYTES_MIN;
 use crate::connection::outbox::Flushed;
+use crate::connection::room::{Room, Ticket};
+use crate::connection::transfer::{Direction, Transfer};
 use crate::ops::words;
 use crate::state::events::NodeEvent;
+use crate::state::gate;
 use crate::state::shared::Shared;
 use crate::state::thread::PanicGuard;
 
@@ -42,8 +44,8 @@ const READ_BYTES: usize = 128 << 10;
 /// Minimum buffer size for a socket read, in bytes, which is enough for a small TLS record. Reads can shrink to this
 /// size while the server is short of memory for requests.
 const READ_BYTES_MIN: usize = 1 << 10;
-/// How often a connection that has postponed a large reply checks whether there is now enough free memory for it.
-const ROOM_INTERVAL: Duration = Duration::from_millis(50);
+/// How often a connection without output checks whether its remaining requests can be handled.
+const REST_INTERVAL: Duration = Duration::from_millis(50);
 /// A connection yields to other connections after any read of at least this many bytes. As a result, even a client that
 /// sends continuously gets only a few thousand requests handled at a time.
 const MUCH_BYTES: usize = 64 << 10;
@@ -88,7 +90,7 @@ struct Incoming {
     reported_kept: u32,
     /// The memory reservation for the large request that is currently arriving. `None` if the request is small, or if
     /// only a small part of it has arrived.
-    room: Option<Box<Room>>,
+    room: Option<Box<Reservation>>,
     /// Whether the last read was so large that more data may be waiting. If so, this connection yields before reading
     /// again, so that it does not starve other connections.
     has_received_much: bool,
@@ -96,41 +98,16 @@ struct Incoming {
     untranslated: Option<Box<Untranslated>>,
 }
 
-/// The state of a connection's memory reservation for a large incoming frame: waiting or granted. See
-/// [`FrameRoom`].
-enum Room {
-    /// Reading is paused until enough memory is available for this frame, since this time.
-    Awaited(Reserving, Millis),
-    /// Memory is reserved, so the whole frame can be received.
-    Reserved(Reserved),
+/// The memory for a large frame or block. The socket is not read until it is granted.
+struct Reservation {
+    ticket: Ticket,
+    bytes: usize,
 }
 
-impl Room {
-    /// Reserves `bytes`, or joins the queue for them.
-    fn ask(budget: &Arc<FrameRoom>, bytes: usize, now: impl FnOnce() -> Millis) -> Box<Self> {
-        Box::new(match budget.try_reserve(bytes) {
-            Some(reserved) => Self::Reserved(reserved),
-            None => Self::Awaited(budget.reserve(bytes), now()),
-        })
-    }
-
+impl Reservation {
     /// Returns the size of the reservation, or `None` while it is awaited.
-    const fn reserved_bytes(&self) -> Option<usize> {
-        match self {
-            Self::Reserved(reserved) => Some(reserved.bytes),
-            Self::Awaited(..) => None,
-        }
-    }
-
-    /// Waits until the memory is reserved, and returns since when it was awaited, if it was. This is cancel-safe: if the
-    /// future is dropped, the request keeps its place in the queue for memory.
-    async fn wait(&mut self) -> Option<Millis> {
-        let Self::Awaited(reserving, since) = self else {
-            return None;
-        };
-        let (reserved, since) = (reserving.await, *since);
-        *self = Self::Reserved(reserved);
-        Some(since)
+    fn granted_bytes(&self) -> Option<usize> {
+        self.ticket.is_granted().then_some(self.bytes)
     }
 }
 
@@ -221,10 +198,8 @@ impl Client {
     /// `wants_bytes` is set, waits for input and reads it. If `is_blocked` is set, also waits for the socket to become
     /// writable. Returns `None` if nothing was read.
     async fn wait(&mut self, is_blocked: bool, wants_bytes: bool) -> Option<Flow> {
-        let is_held_back = self.incoming.awaits_room()
-            || self.incoming.requests.waits_for_others()
-            || self.incoming.requests.turn_due().is_some()
-            || self.incoming.requests.waits_for_room();
+        let wants_bytes = wants_bytes && self.incoming.has_room();
+        let is_held_back = self.incoming.requests.waits_for_others() || self.incoming.requests.turn_due().is_some();
         if is_blocked || is_held_back {
             return Box::pin(self.wait_held_back(is_blocked, wants_bytes)).await;
         }
@@ -252,16 +227,14 @@ impl Client {
             ..
         } = self;
         let waits_for_others = incoming.requests.waits_for_others();
-        let waits_for_room = incoming.requests.waits_for_room();
         let turn_ms = incoming.requests.turn_due().map(|due| due.since(shared.clock.mono()));
         tokio::select! {
             biased;
             () = conn.wake.notified() => None,
-            flow = read_with_room(read_half, conn, incoming), if wants_bytes => Some(flow),
+            flow = read(read_half, conn, incoming), if wants_bytes => Some(flow),
             () = conn.outbox.writable(), if is_blocked => None,
             () = shared.clients.limits.below_hard_bound(), if waits_for_others => None,
             () = tokio::time::sleep(Duration::from_millis(turn_ms.unwrap_or(0))), if turn_ms.is_some() => None,
-            () = tokio::time::sleep(ROOM_INTERVAL), if waits_for_room => None,
         }
     }
 
@@ -363,8 +336,9 @@ impl Client {
             while self.conn.closing().is_none() && !self.shared.is_stopping() {
                 self.conn.outbox.give_up(&self.shared.clients.limits);
                 match flow {
+                    Flow::Read if !self.incoming.has_room() => self.conn.wake.notified().await,
                     Flow::Read => {
-                        flow = read_with_room(&mut self.read_half, &self.conn, &mut self.incoming).await;
+                        flow = read(&mut self.read_half, &self.conn, &mut self.incoming).await;
                         if self.incoming.has_received_much {
                             tokio::task::yield_now().await;
                         }
@@ -372,7 +346,7 @@ impl Client {
                     Flow::Wait => {
                         flow = self.incoming.resume();
                         if flow == Flow::Wait {
-                            let _ = tokio::time::timeout(ROOM_INTERVAL, self.conn.wake.notified()).await;
+                            let _ = tokio::time::timeout(REST_INTERVAL, self.conn.wake.notified()).await;
                         }
                     }
                     Flow::Closed | Flow::Word(_) => return,
@@ -490,40 +464,57 @@ impl Incoming {
         if used > 0 {
             self.room = None;
         }
-        if let Some(untranslated) = &mut self.untranslated {
-            untranslated.settle(&limits.blocks, self.kept.len(), (used, flow), || {
-                self.shared.clock.mono()
-            });
-        }
+        self.conn.buffered.store(buffered as usize, Ordering::Relaxed);
+        self.conn.record.note_wait(used > 0, false, || self.shared.clock.mono());
+        let flow = self.settle_blocks((used, flow));
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
-            let bytes = frame_bytes(&self.kept);
-            let frames = if self.is_long(bytes) {
-                &limits.watch_frames
-            } else if bytes <= READ_BYTES && limits.frames.wanted() > 0 {
-                &limits.moderate_frames
+            let (bytes, rooms) = (frame_bytes(&self.kept), &self.shared.clients.limits.rooms);
+            let room = if self.is_long(bytes) {
+                &rooms.long_frames
+            } else if self.awaits_login() {
+                &rooms.logins
             } else {
-                &limits.frames
+                &rooms.frames
             };
-            self.room = Some(Room::ask(frames, bytes, || self.shared.clock.mono()));
+            self.room = Some(self.reserve(room, bytes));
         }
         self.note_state(flow);
         flow
     }
 
-    /// Publishes how much of an incomplete request has arrived, how much memory is reserved for it, and whether the
-    /// connection is waiting for memory. The periodic check for stalled clients reads these values.
+    /// Asks for the memory for what is arriving.
+    fn reserve(&self, room: &Arc<Room>, bytes: usize) -> Box<Reservation> {
+        let (transfer, mut wish) = Transfer::begin(&self.conn.0, Direction::Request, bytes, self.shared.clock.mono());
+        wish.moved = wish.moved.saturating_sub(self.kept.len() as u64);
+        // In a dialect, the bytes in the socket do not tell how much of a frame has arrived.
+        wish.can_be_probed = self.untranslated.is_none();
+        let ticket = room.ask(transfer, wish, 0);
+        Box::new(Reservation { ticket, bytes })
+    }
+
+    fn awaits_login(&self) -> bool {
+        gate::awaits_login(&self.shared, &self.conn.ids())
+    }
+
+    /// Publishes whether the server reads the socket, and what it waits for. The periodic checks read these values.
     fn note_state(&self, flow: Flow) {
-        // Report no incomplete request while the server itself has paused reading. Otherwise, the client could be
-        // mistaken for a stalled sender.
-        let is_awaited = flow == Flow::Read && !self.awaits_room();
-        let unfinished = if is_awaited { self.buffered_bytes() } else { 0 };
-        self.conn.unfinished.store(unfinished, Ordering::Relaxed);
-        self.conn.is_unread.store(!is_awaited, Ordering::Relaxed);
-        let reserved = self.rooms().filter_map(Room::reserved_bytes).sum();
-        self.conn.reserved.store(reserved, Ordering::Relaxed);
-        let awaits_room = self.awaits_room() || self.requests.waits_for_room();
-        self.conn.awaits_room.store(awaits_room, Ordering::Relaxed);
-        (self.conn.awaited_reply_bytes).store(self.requests.awaited_reply_bytes(), Ordering::Relaxed);
+        let awaits_room = self.awaits_room();
+        let is_unread = flow != Flow::Read || awaits_room;
+        self.conn.is_unread.store(is_unread, Ordering::Relaxed);
+        self.conn
+            .record
+            .note_wait(false, is_unread, || self.shared.clock.mono());
+        let reserved: usize = self.rooms().map(|room| room.bytes).sum();
+        (self.conn.missing).store(reserved.saturating_sub(self.buffered_bytes()), Ordering::Relaxed);
+        (self.conn.awaits_room).store(awaits_room || self.requests.waits_for_room(), Ordering::Relaxed);
+    }
+
+    /// Returns whether the socket may be read, as far as memory is concerned. The connection is woken when that changes.
+    fn has_room(&self) -> bool {
+        if self.conn.awaits_room.load(Ordering::Relaxed) {
+            self.note_state(Flow::Read);
+        }
+        !self.conn.awaits_room.load(Ordering::Relaxed)
     }
 
     /// Counts the bytes of one read. The kernel enlarges a socket's buffer during reads, so that is checked too.
@@ -545,11 +536,11 @@ impl Incoming {
 
     /// Returns whether reading is paused because large frames on other connections use too much memory.
     fn awaits_room(&self) -> bool {
-        self.rooms().any(|room| matches!(room, Room::Awaited(..)))
+        self.rooms().any(|room| !room.ticket.is_granted())
     }
 
     /// Returns the reservations for a compressed block and for a frame, as far as they are needed.
-    fn rooms(&self) -> impl Iterator<Item = &Room> {
+    fn rooms(&self) -> impl Iterator<Item = &Reservation> {
         let for_block = self.untranslated.as_ref().and_then(|bytes| bytes.room.as_deref());
         for_block.into_iter().chain(self.room.as_deref())
     }
@@ -561,25 +552,7 @@ impl Incoming {
 
     /// Returns the number of bytes reserved for the request being received, or `None` if no memory is reserved for it.
     fn reserved_bytes(&self) -> Option<usize> {
-        self.room.as_deref()?.reserved_bytes()
-    }
-
-    /// Waits until memory has been reserved for the request being received. This is cancel-safe.
-    async fn wait_for_room(&mut self) {
-        if !self.awaits_room() {
-            return;
-        }
-        if let Some(room) = self.untranslated.as_mut().and_then(|bytes| bytes.room.as_deref_mut()) {
-            room.wait().await;
-        }
-        if let Some(room) = self.room.as_deref_mut()
-            && let Some(since) = room.wait().await
-            // These frames take turns for many seconds, and no ordinary request waits for their room.
-            && self.is_long(frame_bytes(&self.kept))
-        {
-            self.conn.excuse_pause(since, self.shared.clock.mono());
-        }
-        self.note_state(Flow::Read);
+        self.room.as_deref()?.granted_bytes()
     }
 
     /// Returns the maximum size of the next socket read, in bytes. While the server is short of memory, a connection
@@ -588,7 +561,7 @@ impl Incoming {
         if !self.shared.clients.limits.is_crowded() {
             return READ_BYTES;
         }
-        let end = self.rooms().filter_map(Room::reserved_bytes).reduce(|a, b| a + b);
+        let end = self.rooms().filter_map(Reservation::granted_bytes).reduce(|a, b| a + b);
         end.unwrap_or(PARTIAL_BYTES_MIN)
             .saturating_sub(self.buffered_bytes())
             .clamp(READ_BYTES_MIN, READ_BYTES)
@@ -636,13 +609,6 @@ async fn discard(read_half: &mut OwnedReadHalf) -> bool {
         })
     })
     .await
-}
-
-/// Like [`read`], but if the incoming request is large enough to need a memory reservation, first waits for that
-/// reservation.
-async fn read_with_room(read_half: &mut OwnedReadHalf, conn: &Conn, incoming: &mut Incoming) -> Flow {
-    incoming.wait_for_room().await;
-    read(read_half, conn, incoming).await
 }
 
 /// Reads from the socket once, and handles the data.

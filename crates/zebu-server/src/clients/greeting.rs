@@ -166,6 +166,10 @@ impl Port {
                 match gate::admit(&self.shared.config, certificate.as_ref(), peer.ip()) {
                     Ok(ids) => {
                         let (socket, records) = Records::of(stream);
+                        // TLS 1.3 answers nothing to the end of a handshake, and Nagle's algorithm holds the client's first
+                        // request back until that is acknowledged. Without the option, the request is only later.
+                        #[cfg(target_os = "linux")]
+                        let _ = socket.set_quickack(true);
                         return Ok((socket, Some(Box::new(Secured { records, ids }))));
                     }
                     Err(error) => self.refuse(peer, &error.to_string()),

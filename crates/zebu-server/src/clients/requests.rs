@@ -11,12 +11,13 @@ use zebu_proto::{Id, Millis, OpCode, SessionId};
 
 use self::throttled::Moment;
 use crate::connection::conn::ConnHandle;
-use crate::connection::limits::REQUEST_BYTES;
+use crate::connection::limits::{PARTIAL_BYTES_MIN, REQUEST_BYTES};
+use crate::connection::room::Ticket;
 use crate::ops::words::Word;
 use crate::state::events::NodeEvent;
+use crate::state::gate;
 use crate::state::own_reads::OwnRead;
 use crate::state::shared::{ServerRole, Shared};
-use crate::state::{gate, logins};
 
 mod answers;
 mod authentication;
@@ -24,6 +25,7 @@ mod last_close;
 mod linearizable;
 mod oversized;
 mod own_reads;
+mod reply_room;
 mod tally;
 mod throttled;
 
@@ -72,8 +74,10 @@ pub(crate) struct Requests {
     waits_for_others: bool,
     /// When the next write gets its turn at the latest, if it waits for one.
     turn_due: Option<Moment>,
-    /// Length of the next reply, if that reply cannot be queued until more memory is available.
-    waits_for_room: Option<u32>,
+    /// The room for the next reply, from the first request for it until the reply is queued.
+    reply_room: Option<Box<Ticket>>,
+    /// Whether the next reply has been taken back for lack of room.
+    waits_for_room: bool,
     /// The next watch to process in the current `setWatches` request. A client sends this request after a reconnect to
     /// register its watches again. The server handles a long list of watches in several steps. Boxed, because
     /// every idle connection holds this struct.
@@ -123,6 +127,8 @@ struct Turn<'a> {
     room_for_reads: usize,
     /// Whether the connection has been waiting for its turn.
     has_waited: bool,
+    /// See `Requests::reply_room`.
+    reply_room: Option<Box<Ticket>>,
 }
 
 impl Requests {
@@ -139,12 +145,7 @@ impl Requests {
     /// Returns whether the connection is waiting for memory for a large reply. This happens when unsent replies use too
     /// much memory server-wide.
     pub(crate) const fn waits_for_room(&self) -> bool {
-        self.waits_for_room.is_some()
-    }
-
-    /// Returns the memory that the next reply waits for, or 0.
-    pub(crate) fn awaited_reply_bytes(&self) -> u32 {
-        self.waits_for_room.unwrap_or(0)
+        self.waits_for_room
     }
 
     fn forget_own_read(&mut self) {
@@ -164,6 +165,11 @@ impl Requests {
         bytes: &[u8],
     ) -> Handled {
         let has_waited = self.turn_due.take().is_some();
+        self.waits_for_others = false;
+        if self.waits_for_room && self.reply_room.as_ref().is_some_and(|room| !room.is_granted()) {
+            return (0, Flow::Wait);
+        }
+        self.waits_for_room = false;
         let handled = self.handle_admitted(shared, conn, session, bytes, has_waited);
         if has_waited && self.turn_due.is_none() {
             shared
@@ -174,8 +180,9 @@ impl Requests {
         handled
     }
 
-    /// Stops waiting for a turn, because the connection is closing.
+    /// Stops waiting for a turn or for room, because the connection is closing.
     pub(crate) fn give_up_turn(&mut self, shared: &Shared, conn: &ConnHandle) {
+        self.reply_room = None;
         if self.turn_due.take().is_some() {
             shared
                 .clients
@@ -192,14 +199,8 @@ impl Requests {
         bytes: &[u8],
         has_waited: bool,
     ) -> Handled {
-        self.waits_for_others = false;
-        if self
-            .waits_for_room
-            .is_some_and(|bytes| !shared.clients.limits.may_keep(bytes as usize))
-        {
-            return (0, Flow::Wait);
-        }
-        self.waits_for_room = None;
+        // The room goes back unless this call uses it, or still needs it.
+        let reply_room = self.reply_room.take();
         let now_ns = shared.clock.ns();
         let now = Millis(now_ns / 1_000_000);
         // The node thread wakes or closes the connection.
@@ -226,6 +227,7 @@ impl Requests {
             admitted_cost: 0,
             room_for_reads: 0,
             has_waited,
+            reply_room,
         };
         if waited_ms.is_some_and(|waited_ms| turn.drop_if_stale(waited_ms)) {
             return (0, Flow::Closed);
@@ -265,6 +267,9 @@ impl Requests {
         if !turn.has_continued_read {
             // A connection that waits for anything else must not keep the others from building their lists.
             turn.state.forget_own_read();
+        }
+        if turn.has_continued_read || turn.state.waits_for_room {
+            turn.state.reply_room = turn.reply_room.take();
         }
         let is_throttled = flow == Flow::Wait && (turn.is_throttled || is_late);
         self.end_pass(&bytes[used..]);
@@ -323,6 +328,11 @@ impl Turn<'_> {
     /// requests for the node thread are batched together. Other requests, such as authentication, are handled one per
     /// call.
     fn run(&mut self, bytes: &[u8]) -> Handled {
+        if announced_bytes(bytes).saturating_add(4) > PARTIAL_BYTES_MIN
+            && let Some(handled) = self.refuse_large_before_login(bytes)
+        {
+            return handled;
+        }
         let frame = match RequestFrame::first(bytes, self.shared.clients.frame_bytes_max) {
             Ok(Some(frame)) if self.admit_size(frame.bytes()) => frame,
             Ok(Some(_)) => return (0, Flow::Closed),
@@ -333,15 +343,8 @@ impl Turn<'_> {
                 ControlFlow::Break(handled) => return handled,
             },
         };
-        if self.must_authenticate(&frame) {
-            self.submit();
-            self.count_received();
-            self.log_refusal(
-                "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth, sasl.protectRoot)",
-            );
-            logins::note_refused(self.shared, &self.ids, self.conn.peer);
-            self.refuse(&frame, gate::error_without_login(&self.shared.config));
-            return (bytes.len(), Flow::Wait);
+        if gate::awaits_login(self.shared, &self.ids) && !op_has(frame.op, OpCode::proves_identity) {
+            return self.refuse_without_login(&frame, bytes);
         }
         if frame.op == OpCode::Auth.code() {
             return self.authenticate(&frame);
@@ -390,14 +393,6 @@ impl Turn<'_> {
             return (0, Flow::Wait);
         }
         self.answer(frame, bytes)
-    }
-
-    /// Returns whether to refuse a request because authentication is required and the client has not authenticated with
-    /// an accepted scheme.
-    fn must_authenticate(&self, frame: &RequestFrame<'_>) -> bool {
-        let (shared, ids) = (&self.shared, &self.ids);
-        (gate::lacks_required_id(shared, ids) || gate::precedes_root_acl(shared, ids))
-            && !op_has(frame.op, OpCode::proves_identity)
     }
 
     /// Estimates how many bytes of child names or ACL entries the node thread would have to copy to answer a request.

@@ -13,17 +13,19 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use zebu_node::{Chunk, Close, bucket_end, has_waited_too_quietly};
+use zebu_node::{Close, bucket_end, has_waited_too_quietly};
 use zebu_proto::Millis;
 
 use self::replaced::Replaced;
 use crate::connection::conn::{Conn, Progress};
+use crate::connection::transfer::{Direction, Transfer};
 use crate::ops::console::Console;
 use crate::ops::culprits;
 use crate::state::shared::{ServerRole, Shared};
 use crate::state::thread::{PanicGuard, guarded};
 use crate::state::{heartbeat, leftovers};
 
+pub(crate) mod referee;
 mod replaced;
 pub(crate) mod unread;
 
@@ -32,19 +34,11 @@ const LOG_TARGET: &str = "zebu_server::sweeper";
 /// A socket with so many unread bytes may be full, so that its client cannot send.
 const FULL_SOCKET_BYTES_MIN: u64 = 16 << 10;
 
-/// If the clients that are behind have together read this much since the last check, the network is what holds them up.
-const BUSY_NETWORK_BYTES: u64 = 512 << 10;
-/// On such a network, packets get lost, and a client counts as stalled only after this many checks without progress.
-const BUSY_NETWORK_CHECKS: u8 = 20;
-
 /// Reason for closing a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fault {
     /// The client is not reading its replies.
     Stalled,
-    /// The client has stalled partway through a request, tying up memory that other clients are waiting for. It has
-    /// either stopped sending or stopped reading its replies.
-    Unfinished,
     /// The client did not establish a session in time.
     NoSession,
     /// Nothing has arrived from the client for longer than its session's timeout.
@@ -99,40 +93,28 @@ fn tend_lists(shared: &Shared) {
     drop(evicted);
 }
 
-/// Closes the connections of misbehaving clients. When memory is low, closes only as many as necessary, starting with
-/// those that use the most memory.
+/// Closes the connections of misbehaving clients. Of those that do not read, it closes only as many as the process needs
+/// to keep its limit, starting with those that use the most memory.
 fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(SocketAddr, Fault)> {
-    let mut missing_for_requests = shared.clients.limits.stuck_frames();
+    let limits = &shared.clients.limits;
     let judge = Judge {
         now,
-        is_crowded: missing_for_requests > 0,
         interval_ms: u64::from(shared.config.limits.sessionless_cnxn_timeout_ms).max(1),
         is_learner: matches!(shared.role(), ServerRole::Follower | ServerRole::Observer),
         was_paused: (shared.clients.heartbeat).has_missed(now, u64::from(shared.config.tick_time_ms)),
     };
-    let mut closed = Vec::new();
-    let mut holders = Vec::new();
-    let (mut stalled, mut long_stalled, mut awaited, mut moved) = (0, 0, 0, 0);
+    let (mut closed, mut stalled) = (Vec::new(), Vec::new());
     for conn in shared.clients.conns.lock().values() {
         let read = conn.progress();
-        moved += if read.is_behind { read.bytes } else { 0 };
-        let Some(fault) = judge.fault_after(conn, &read) else {
-            awaited = awaited.max(conn.awaited_reply_bytes.load(Ordering::Relaxed));
-            continue;
-        };
-        match fault {
-            Fault::Stalled => {
-                let bytes = conn.outbox.counted() + replaced.of(conn) + part_of_lists(conn);
-                stalled += bytes;
-                long_stalled += if read.idle_checks >= BUSY_NETWORK_CHECKS {
-                    bytes
-                } else {
-                    0
-                };
-                holders.push((bytes, conn.clone(), fault));
-            }
-            Fault::Unfinished => holders.push((conn.reserved.load(Ordering::Relaxed), conn.clone(), fault)),
-            Fault::NoSession | Fault::Silent => {
+        conn.replaced.store(replaced.of(conn), Ordering::Relaxed);
+        let bytes = if read.is_behind { conn.reply_bytes() } else { 0 };
+        if bytes > 0 {
+            (conn.outbox).hold_unasked(|| limits.rooms.replies.adopt(Transfer::new(conn, Direction::Reply)));
+        }
+        match judge.fault_after(conn, &read) {
+            Some(Fault::Stalled) if bytes > 0 => stalled.push((bytes, conn.clone())),
+            None | Some(Fault::Stalled) => {}
+            Some(fault) => {
                 if fault == Fault::NoSession {
                     shared.stats.connections.sessionless_expired.add(1);
                 }
@@ -141,47 +123,22 @@ fn close_faulty(shared: &Shared, now: Millis, replaced: &Replaced) -> Vec<(Socke
             }
         }
     }
-    holders.sort_unstable_by_key(|(bytes, ..)| Reverse(*bytes));
-    let stalled = if moved < BUSY_NETWORK_BYTES {
-        stalled
-    } else {
-        long_stalled
-    };
-    let headroom = || (shared.memory.measure()).map_or(u64::MAX, |_| shared.memory.headroom());
-    let mut missing_for_replies = shared
-        .clients
-        .limits
-        .stalled_excess(stalled, awaited as usize, headroom);
-    for (bytes, conn, fault) in holders {
-        let missing = match fault {
-            Fault::Stalled => &mut missing_for_replies,
-            _ => &mut missing_for_requests,
-        };
-        if bytes > 0 && *missing > 0 {
-            *missing = missing.saturating_sub(bytes);
+    stalled.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+    let mut excess =
+        limits.dangerous_excess(|| (shared.memory.measure()).map_or(u64::MAX, |_| shared.memory.headroom()));
+    for (bytes, conn) in stalled {
+        if excess > 0 {
+            excess = excess.saturating_sub(bytes);
             conn.close(Close::Now);
-            closed.push((conn.peer, fault));
+            closed.push((conn.peer, Fault::Stalled));
         }
     }
     closed
 }
 
-/// Returns a connection's part of the lists that it shares with other replies.
-fn part_of_lists(conn: &Conn) -> usize {
-    let mut bytes = 0;
-    conn.each_shared(|chunk| {
-        if let Chunk::Charged(list) = chunk {
-            bytes += chunk.as_ref().len().div_ceil(Arc::strong_count(list));
-        }
-    });
-    bytes
-}
-
 /// Criteria for deciding whether to close a connection.
 struct Judge {
     now: Millis,
-    /// Whether large requests wait for memory, and none of them has got any since the last check.
-    is_crowded: bool,
     /// Time limit for a new client to request a session, in milliseconds. The check for silent clients also uses this
     /// value: it rounds session deadlines up to a multiple of it.
     interval_ms: u64,
@@ -207,7 +164,6 @@ impl Judge {
     }
 
     fn fault_after(&self, conn: &Conn, read: &Progress) -> Option<Fault> {
-        let has_paused = conn.sample_pause(self.now);
         let Some(session) = conn.session_handle() else {
             let active = conn.opened.max(Millis(conn.word_sent_at.load(Ordering::Relaxed)));
             let until = conn.awaits_session_until().unwrap_or(active.plus(self.interval_ms));
@@ -234,8 +190,6 @@ impl Judge {
         };
         if is_silent {
             Some(Fault::Silent)
-        } else if self.is_crowded && conn.reserved.load(Ordering::Relaxed) > 0 && (has_paused || read.has_stalled()) {
-            Some(Fault::Unfinished)
         } else {
             read.has_stalled().then_some(Fault::Stalled)
         }
@@ -245,10 +199,7 @@ impl Judge {
 fn report(peer: SocketAddr, fault: Fault) {
     match fault {
         Fault::Stalled => {
-            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client does not read its replies, and they hold memory that other clients or the server need");
-        }
-        Fault::Unfinished => {
-            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client has stopped sending its request or reading its replies, and large requests of other clients wait for memory");
+            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: the client does not read its replies, and the server is near its memory limit");
         }
         Fault::NoSession => {
             tracing::debug!(target: LOG_TARGET, %peer, "connection closed: timed out before a session was established")
@@ -268,12 +219,10 @@ mod tests {
     use zebu_proto::client::ConnectResponse;
     use zebu_proto::jute::Write as _;
     use zebu_proto::{SessionId, WallMillis};
-    use zebu_testkit::client::Session;
     use zebu_testkit::wait::until;
 
     use super::*;
     use crate::connection::limits::Limits;
-    use crate::{Config, Server};
 
     const TIMEOUT_MS: u64 = 4000;
     const INTERVAL_MS: u64 = 10_000;
@@ -292,12 +241,7 @@ mod tests {
         let client = client.unwrap().into_std().unwrap();
         client.set_nonblocking(false).unwrap();
         let (socket, peer) = accepted.unwrap();
-        let large = Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        )
-        .large
-        .share();
+        let large = Limits::default().large.share();
         let conn = Conn::new(ConnId(id), peer, Millis(0), socket.into_split().1, None, large);
         (conn, client)
     }
@@ -316,7 +260,6 @@ mod tests {
     const fn judge(now: u64) -> Judge {
         Judge {
             now: Millis(now),
-            is_crowded: false,
             interval_ms: INTERVAL_MS,
             is_learner: true,
             was_paused: false,
@@ -353,7 +296,7 @@ mod tests {
     #[tokio::test]
     async fn client_that_reads_too_slowly_to_make_its_socket_writable_is_alive() {
         let (conn, mut client) = conn_and_client(1).await;
-        let limits = Limits::new(&Default::default(), &Default::default());
+        let limits = Limits::default();
         establish(&conn);
         conn.is_choked.store(true, Ordering::Relaxed);
         conn.is_unread.store(true, Ordering::Relaxed);
@@ -413,69 +356,5 @@ mod tests {
         conn.is_unread.store(true, Ordering::Relaxed);
         assert_eq!(judge(INTERVAL_MS + 1).fault(&conn), None);
         assert_eq!(conn.session_handle().unwrap().touched(), Millis(INTERVAL_MS + 1));
-    }
-
-    #[tokio::test]
-    async fn client_that_had_to_wait_has_as_long_again_to_go_on() {
-        let conn = conn(1).await;
-        establish(&conn);
-        conn.reserved.store(12 << 20, Ordering::Relaxed);
-        conn.unfinished.store(128 << 10, Ordering::Relaxed);
-        conn.excuse_pause(Millis(0), Millis(3000));
-        let faults = [3500, 4000, 4500, 5500, 6000, 6500].map(|now| {
-            Judge {
-                is_crowded: true,
-                ..judge(now)
-            }
-            .fault(&conn)
-        });
-        assert_eq!(faults, [None, None, None, None, None, Some(Fault::Unfinished)]);
-    }
-
-    #[test]
-    fn only_as_many_unfinished_requests_are_closed_as_others_need() {
-        const LEN: usize = 900_000;
-        let dir = tempfile::tempdir().unwrap();
-        let server = Server::start(Config::for_test(dir.path())).unwrap();
-        let (address, shared) = (server.client_address(), &server.shared);
-        let frames = &shared.clients.limits.frames;
-        let idle = [(); 2].map(|()| {
-            let client = Session::new(address, 30_000);
-            client
-                .socket()
-                .write_all(&u32::try_from(LEN).unwrap().to_be_bytes())
-                .unwrap();
-            client.socket().write_all(&[0; 20_000]).unwrap();
-            client
-        });
-        let reserved = || {
-            let conns = shared.clients.conns.lock();
-            conns
-                .values()
-                .filter(|conn| conn.reserved.load(Ordering::Relaxed) > 0)
-                .count()
-        };
-        until("both requests have begun", || reserved() == 2);
-        let mut others = Vec::new();
-        for bytes in [1 << 20, 1 << 10] {
-            others.extend(std::iter::from_fn(|| frames.try_reserve(bytes)));
-        }
-        let mut client = Session::new(address, 30_000);
-        std::thread::scope(|threads| {
-            // Send from another thread, because the request may not fit in the socket buffers. The call then blocks
-            // until the server reads it.
-            let creating = threads.spawn(|| client.create("/large", &[0; LEN / 2]));
-            until("the request waits", || frames.wanted() > 0);
-            until("a request is closed", || {
-                !close_faulty(shared, shared.clock.mono(), &Replaced::new()).is_empty()
-            });
-            creating.join().unwrap();
-        });
-        until("one of the two connections is left", || {
-            shared.clients.conns.lock().len() == 2
-        });
-        assert_eq!(reserved(), 1);
-        drop((idle, others));
-        server.stop();
     }
 }

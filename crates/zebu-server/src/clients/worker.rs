@@ -92,6 +92,7 @@ pub(crate) fn start(
                 }
                 tokio::spawn(logins::follow_file(of_thread.clone()));
                 tokio::spawn(sweeper::run(of_thread.clone(), console));
+                tokio::spawn(sweeper::referee::run(of_thread.clone()));
                 tokio::spawn(sweeper::unread::run(of_thread.clone()));
             }
             tokio::spawn(carry(of_thread.clone(), number));

@@ -23,6 +23,10 @@ impl Arrivals {
         before.div_ceil(LOOK_BYTES) != after.div_ceil(LOOK_BYTES)
     }
 
+    pub(crate) fn read_bytes(&self) -> u64 {
+        self.read_bytes.load(Ordering::Relaxed)
+    }
+
     /// Notes a sign of life other than bytes.
     pub(crate) fn note_alive(&self, now: Millis) {
         self.seen_at.store(now.0, Ordering::Relaxed);

@@ -2,13 +2,13 @@
 
 use std::net::{IpAddr, SocketAddr};
 use std::ops::Deref;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use tokio::net::tcp::OwnedWriteHalf;
 use tokio::sync::Notify;
-use zebu_node::{Chunk, Close, ConnId, Connection, KeeperOffer, SessionHandle};
+use zebu_node::{Chunk, Close, ConnId, Connection, KeeperOffer, Pace, SessionHandle};
 use zebu_proto::client::ConnectResponse;
 use zebu_proto::{Id, Millis, SessionId, WallMillis};
 use zebu_tls::Records;
@@ -18,9 +18,10 @@ use crate::base::ends::Ends;
 use crate::base::java_text::Host;
 use crate::connection::accepted::Secured;
 use crate::connection::arrivals::Arrivals;
-use crate::connection::limits::{LargeShare, Limits, PARTIAL_BYTES_MIN, PROGRESS_BYTES_MIN};
+use crate::connection::limits::{LargeShare, Limits, PROGRESS_BYTES_MIN};
 use crate::connection::outbox::{Flushed, Outbox};
 use crate::connection::sasl::ControlLogin;
+use crate::connection::transfer::{Direction, Record};
 use crate::connection::window::Window;
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
@@ -80,23 +81,16 @@ pub(crate) struct Conn {
     idle_checks: AtomicU8,
     /// Whether the connection is paused until other connections release memory that holds their requests or replies.
     pub(crate) awaits_room: AtomicBool,
-    /// The memory that the next reply waits for, or 0.
-    pub(crate) awaited_reply_bytes: AtomicU32,
     /// Whether a read was refused for the length of its reply, and that has yet to be logged.
     pub(crate) has_refused_reply: AtomicBool,
     /// Whether the server has stopped reading the socket, for whatever reason.
     pub(crate) is_unread: AtomicBool,
-    /// Bytes reserved for the large request currently being received.
-    pub(crate) reserved: AtomicUsize,
-    /// Number of bytes received so far for an incomplete request.
-    pub(crate) unfinished: AtomicUsize,
-    /// How many bytes of the incomplete request had arrived when the server last checked for stalled clients. The next
-    /// check compares against this number to measure progress.
-    unfinished_before: AtomicUsize,
-    /// Whether the last periodic check found that the client was sending a large request too slowly.
-    had_paused: AtomicBool,
-    /// See [`Conn::excuse_pause`].
-    excused_until: AtomicU64,
+    /// The received bytes that have not been handled, and those that the room for the next request still lacks.
+    pub(crate) buffered: AtomicUsize,
+    pub(crate) missing: AtomicUsize,
+    /// The memory of replaced values that only this connection's replies keep alive, at the last periodic check.
+    pub(crate) replaced: AtomicUsize,
+    pub(crate) record: Record,
 }
 
 /// How much output a client has read recently. The server checks this periodically to find stalled clients.
@@ -106,7 +100,7 @@ pub(crate) struct Progress {
     /// Whether much output is still pending.
     pub(crate) is_behind: bool,
     /// How many checks in a row have found that the client had accepted almost none of its pending output.
-    pub(crate) idle_checks: u8,
+    idle_checks: u8,
 }
 
 impl Progress {
@@ -180,14 +174,12 @@ impl Conn {
             written_at_last_check: AtomicU64::new(0),
             idle_checks: AtomicU8::new(0),
             awaits_room: AtomicBool::new(false),
-            awaited_reply_bytes: AtomicU32::new(0),
             has_refused_reply: AtomicBool::new(false),
             is_unread: AtomicBool::new(false),
-            reserved: AtomicUsize::new(0),
-            unfinished: AtomicUsize::new(0),
-            unfinished_before: AtomicUsize::new(0),
-            had_paused: AtomicBool::new(false),
-            excused_until: AtomicU64::new(0),
+            buffered: AtomicUsize::new(0),
+            missing: AtomicUsize::new(0),
+            replaced: AtomicUsize::new(0),
+            record: Record::default(),
         }
     }
 
@@ -220,6 +212,10 @@ impl Conn {
         queue.rope.frame(|out| response.encode(out));
         queue.stats.sent += 1;
         drop(queue);
+        // A client that was closed for being slow must not come back as a newcomer, and displace the next.
+        if session.take_slow_mark() {
+            self.record.note_pace(Direction::Reply, Pace::STILL);
+        }
         let _ = self.established_at.set(now);
         let _ = self.session.set(session.clone());
         self.wake.notify_one();
@@ -275,6 +271,17 @@ impl Conn {
         }
     }
 
+    /// Returns the memory of the unsent replies, with this connection's part of the lists that it shares with others.
+    pub(crate) fn reply_bytes(&self) -> usize {
+        let mut bytes = self.outbox.counted() + self.replaced.load(Ordering::Relaxed);
+        self.each_shared(|chunk| {
+            if let Chunk::Charged(list) = chunk {
+                bytes += chunk.as_ref().len().div_ceil(Arc::strong_count(list));
+            }
+        });
+        bytes
+    }
+
     /// Returns how much output the client has accepted since the last periodic check for stalled clients. Call this
     /// once per check.
     pub(crate) fn progress(&self) -> Progress {
@@ -327,26 +334,6 @@ impl Conn {
 
     pub(crate) fn has_no_output(&self) -> bool {
         self.has_no_output.load(Ordering::Acquire)
-    }
-
-    /// Notes that the server reads again after a pause. The client's TCP may have doubled its own pauses meanwhile, and
-    /// can then stay silent for as long again.
-    pub(crate) fn excuse_pause(&self, since: Millis, now: Millis) {
-        const EXCUSED_MS_MAX: u64 = 30_000;
-        let until = now.plus(now.since(since).min(EXCUSED_MS_MAX));
-        self.excused_until.store(until.0, Ordering::Relaxed);
-    }
-
-    /// Returns whether the client has stalled in the middle of sending a large request. The server calls this
-    /// periodically. A client has stalled if it sent almost nothing during each of the last two intervals between
-    /// calls.
-    pub(crate) fn sample_pause(&self, now: Millis) -> bool {
-        let bytes = self.unfinished.load(Ordering::Relaxed);
-        let before = self.unfinished_before.swap(bytes, Ordering::Relaxed);
-        let is_same = bytes >= before && ((bytes - before) as u64) < PROGRESS_BYTES_MIN;
-        let has_paused = bytes >= PARTIAL_BYTES_MIN && is_same && now.0 >= self.excused_until.load(Ordering::Relaxed);
-        let had_paused = self.had_paused.swap(has_paused, Ordering::Relaxed);
-        has_paused && had_paused
     }
 }
 

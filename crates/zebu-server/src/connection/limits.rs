@@ -5,10 +5,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use zebu_node::{Buffer, MemoryShares, SHARED_BYTES_MIN};
+use zebu_node::{Buffer, MemoryShares, Pool, SHARED_BYTES_MIN};
 
+use crate::base::clock::Clock;
 use crate::connection::backlog::EventStore;
-use crate::connection::frame_room::FrameRoom;
+use crate::connection::room::Room;
 use crate::connection::send_queue::SendPool;
 use crate::connection::shared_lists::SharedLists;
 use crate::connection::window::WindowPool;
@@ -26,9 +27,9 @@ const UNSENT_BYTES_MAX: usize = 1 << 20;
 const UNSENT_BYTES_MAX_UNDER_PRESSURE: usize = 4 << 10;
 /// A connection's unsent bytes count toward the server-wide total only if they exceed this threshold, which is rare. A
 /// reply up to this size never waits for memory.
-const UNSENT_BYTES_COUNTED_MIN: usize = 16 << 10;
-/// A connection that transfers fewer bytes than this between two periodic checks is considered stalled. The server
-/// closes stalled connections only when it runs short of memory for unsent replies or large incoming requests.
+pub(crate) const UNSENT_BYTES_COUNTED_MIN: usize = 16 << 10;
+/// A connection that takes fewer bytes than this between two periodic checks counts as not reading. It is closed for that
+/// only if its replies [endanger the process](Limits::endangers).
 pub(crate) const PROGRESS_BYTES_MIN: u64 = 16 << 10;
 /// The server closes a connection that has more than this many bytes of unsent replies from the node thread, which
 /// cannot wait for a client. Node data shared with the tree does not count.
@@ -47,10 +48,9 @@ pub(crate) struct Limits {
     /// limit, the server reads from no connection.
     in_flight_bytes_max: Bound,
     unsent_bytes_max: Bound,
-    /// A reply that would exceed it has to wait, unless it is small. Meanwhile, the server frees memory by disconnecting
-    /// clients that have stopped reading.
+    /// The size of [`Rooms::replies`].
     unsent_bytes_hard_max: Bound,
-    partial_bytes_max: usize,
+    partial_bytes_max: Bound,
     event_bytes_max: Bound,
     /// Server-wide maximum number of requests in flight (`request_throttle_max_requests`). Once it is reached, every
     /// connection has to wait, even those with no request in flight.
@@ -70,20 +70,66 @@ pub(crate) struct Limits {
     /// memory only if the node changes before the reply is sent.
     shared_bytes: AtomicUsize,
     /// Size of the overwritten or deleted node data that unsent replies still keep in memory. Measured periodically.
-    replaced_bytes: AtomicUsize,
+    replaced_bytes: Arc<AtomicUsize>,
     partial_bytes: AtomicUsize,
     /// Memory of the unsent watch events.
     event_bytes: Arc<AtomicUsize>,
-    pub(crate) frames: Arc<FrameRoom>,
-    /// For frames of moderate size while larger ones queue for `frames`, which serves in order of arrival.
-    pub(crate) moderate_frames: Arc<FrameRoom>,
-    /// For `setWatches` and multiRead requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
-    pub(crate) watch_frames: Arc<FrameRoom>,
-    /// For compressed blocks and their content. A connection reserves here before it reserves for a frame, and never
-    /// the other way round, so no two connections wait for each other.
-    pub(crate) blocks: Arc<FrameRoom>,
+    pub(crate) rooms: Rooms,
     waiters: AtomicUsize,
     below: Notify,
+}
+
+/// The buffers in which a large transfer reserves all its memory before it begins, so that it can always finish.
+pub(crate) struct Rooms {
+    pub(crate) frames: Arc<Room>,
+    /// For `setWatches` and multiRead requests above `jute.maxbuffer`. One of them could take all the room of the other requests.
+    pub(crate) long_frames: Arc<Room>,
+    /// For the large frames of clients that have yet to give a required login.
+    pub(crate) logins: Arc<Room>,
+    /// For compressed blocks and their content. A connection reserves here before it reserves for a frame, and never
+    /// the other way round, so no two connections wait for each other.
+    pub(crate) blocks: Arc<Room>,
+    pub(crate) replies: Arc<Room>,
+    /// For the console's requests.
+    pub(crate) bodies: Arc<Room>,
+    /// Is told when a room gets its first waiter.
+    pub(crate) referee: Arc<Notify>,
+}
+
+impl Rooms {
+    fn new(reply_bytes: Vec<Arc<AtomicUsize>>, clock: Clock) -> Self {
+        let referee = Arc::default();
+        let room = |pool| Room::new(pool, Vec::new(), clock, &referee);
+        Self {
+            frames: room(Pool::new(0)),
+            long_frames: room(Pool::patient(0)),
+            logins: room(Pool::new(0)),
+            blocks: room(Pool::new(0)),
+            replies: Room::new(Pool::new(0), reply_bytes, clock, &referee),
+            bodies: room(Pool::new(0)),
+            referee,
+        }
+    }
+
+    pub(crate) const fn all(&self) -> [&Arc<Room>; 6] {
+        [
+            &self.frames,
+            &self.long_frames,
+            &self.logins,
+            &self.blocks,
+            &self.replies,
+            &self.bodies,
+        ]
+    }
+
+    fn resize(&self, memory: MemoryShares) {
+        self.frames.resize(memory.bytes_of(Buffer::Frames));
+        self.long_frames.resize(memory.bytes_of(Buffer::LongFrames));
+        self.logins.resize(memory.bytes_of(Buffer::Frames) / 8);
+        self.blocks.resize(memory.bytes_of(Buffer::Blocks));
+        self.replies.resize(memory.bytes_of(Buffer::Replies));
+        self.bodies.resize(memory.bytes_of(Buffer::Bodies));
+    }
 }
 
 /// A number of bytes that follows the memory limit.
@@ -126,33 +172,30 @@ pub(crate) struct Held {
 }
 
 impl Limits {
-    pub(crate) fn new(limits: &zebu_config::Limits, throttle: &zebu_config::RequestThrottle) -> Self {
-        let (unset, no_room) = (|| Bound(0.into()), || Arc::new(FrameRoom::new(0)));
-        let unsent_bytes = Arc::<AtomicUsize>::default();
+    pub(crate) fn new(limits: &zebu_config::Limits, throttle: &zebu_config::RequestThrottle, clock: Clock) -> Self {
+        let unset = || Bound(0.into());
+        let [unsent_bytes, replaced_bytes] = <[Arc<AtomicUsize>; 2]>::default();
         let without_bounds = Self {
             requests_max: (limits.global_outstanding_limit as usize).max(1),
             in_flight_bytes_max: unset(),
             unsent_bytes_max: unset(),
             unsent_bytes_hard_max: unset(),
-            partial_bytes_max: 0,
+            partial_bytes_max: unset(),
             event_bytes_max: unset(),
             throttle_max: throttle.max_requests.map(|max| max.get() as usize),
             stall: Duration::from_millis(u64::from(throttle.stall_time_ms).max(1)),
             large: LargeRequests::new(&limits.large_requests),
             requests: AtomicUsize::new(0),
             request_bytes: AtomicUsize::new(0),
+            rooms: Rooms::new(vec![unsent_bytes.clone(), replaced_bytes.clone()], clock),
             lists: SharedLists::new(unsent_bytes.clone()),
             unsent_bytes,
             windows: WindowPool::default(),
             sent: SendPool::default(),
             shared_bytes: AtomicUsize::new(0),
-            replaced_bytes: AtomicUsize::new(0),
+            replaced_bytes,
             partial_bytes: AtomicUsize::new(0),
             event_bytes: Arc::default(),
-            frames: no_room(),
-            moderate_frames: no_room(),
-            watch_frames: no_room(),
-            blocks: no_room(),
             waiters: AtomicUsize::new(0),
             below: Notify::new(),
         };
@@ -162,24 +205,18 @@ impl Limits {
     /// Sets the bounds to parts of a memory limit.
     pub(crate) fn within(self, memory: MemoryShares) -> Self {
         self.resize(memory);
-        let partial_bytes_max = memory.bytes_of(Buffer::Frames);
-        Self {
-            partial_bytes_max,
-            frames: Arc::new(FrameRoom::new(partial_bytes_max)),
-            moderate_frames: Arc::new(FrameRoom::new(partial_bytes_max / 8)),
-            watch_frames: Arc::new(FrameRoom::new(memory.bytes_of(Buffer::LongFrames))),
-            blocks: Arc::new(FrameRoom::new(memory.bytes_of(Buffer::Blocks))),
-            ..self
-        }
+        self
     }
 
-    /// Adapts the bounds to another memory limit, except those for arriving frames, of which parts are reserved.
+    /// Adapts the bounds to another memory limit.
     pub(crate) fn resize(&self, memory: MemoryShares) {
         let replies = memory.bytes_of(Buffer::Replies);
         self.in_flight_bytes_max.set(memory.bytes_of(Buffer::Requests));
         self.unsent_bytes_max
             .set((replies / 3 * 2).max(MemoryShares::BUFFER_BYTES_MIN));
         self.unsent_bytes_hard_max.set(replies);
+        self.partial_bytes_max.set(memory.bytes_of(Buffer::Frames));
+        self.rooms.resize(memory);
         self.sent.resize(memory);
         self.event_bytes_max.set(memory.bytes_of(Buffer::Events));
     }
@@ -321,37 +358,11 @@ impl Limits {
         self.unsent_excess() > 0
     }
 
-    /// Returns whether there is enough memory to queue a reply of the given size in bytes. The size must exclude node
-    /// data that the reply only references, because a reference takes almost no memory.
-    pub(crate) fn may_keep(&self, reply: usize) -> bool {
-        self.may_keep_with(reply, 0)
-    }
-
-    /// Like [`Limits::may_keep`], for a reply of which some bytes are `counted` already.
-    pub(crate) fn may_keep_with(&self, reply: usize, counted: usize) -> bool {
-        reply <= UNSENT_BYTES_COUNTED_MIN || self.lacks(self.unsent_total().saturating_sub(counted), reply) == 0
-    }
-
-    /// Returns how many of the bytes that are `held` must be freed before a reply fits.
-    fn lacks(&self, held: usize, reply: usize) -> usize {
-        let max = self.unsent_bytes_hard_max.get();
-        // A huge reply does not count in full, or it could never be sent.
-        (held + reply.min(max / 6 * 5)).saturating_sub(max)
-    }
-
-    /// Returns how many bytes to free by closing clients that do not read, and that hold `stalled` bytes together.
-    /// `awaited` is the longest reply of another client that waits for memory, or 0.
-    ///
-    /// Replies that are being read make room by themselves. So the stalled clients keep the others waiting only if they
-    /// leave no room for that reply, or less than a third of the buffer.
-    pub(crate) fn stalled_excess(&self, stalled: usize, awaited: usize, headroom: impl FnOnce() -> u64) -> usize {
-        let for_others = match awaited {
-            0 => 0,
-            _ => self.lacks(stalled, awaited.max(self.reply_bytes_max() / 3)),
-        };
+    /// Returns how many bytes to free by closing clients that do not read, even if nobody waits.
+    pub(crate) fn dangerous_excess(&self, headroom: impl FnOnce() -> u64) -> usize {
         match self.is_tight() && self.endangers(headroom()) {
-            true => for_others.max(self.unsent_excess()),
-            false => for_others,
+            true => self.unsent_excess(),
+            false => 0,
         }
     }
 
@@ -411,22 +422,24 @@ impl Limits {
     /// Returns whether buffered requests are using too much memory. If so, the server must read as little as possible
     /// from its sockets.
     pub(crate) fn is_crowded(&self) -> bool {
-        self.partial_bytes.load(Ordering::Relaxed) > self.partial_bytes_max / 2
-    }
-
-    /// Returns the total size of the frames that wait for a reservation, in queues that have not moved since the last call.
-    pub(crate) fn stuck_frames(&self) -> usize {
-        self.frames.stuck() + self.moderate_frames.stuck() + self.watch_frames.stuck() + self.blocks.stuck()
+        self.partial_bytes.load(Ordering::Relaxed) > self.partial_bytes_max.get() / 2
     }
 
     /// Returns whether there is enough memory to read ahead, that is, to buffer requests that cannot be handled yet.
     pub(crate) fn may_gather(&self) -> bool {
-        self.partial_bytes.load(Ordering::Relaxed) <= self.partial_bytes_max / 4
+        self.partial_bytes.load(Ordering::Relaxed) <= self.partial_bytes_max.get() / 4
     }
 
     /// Updates the recorded size of a connection's unhandled requests from `before` to `after` bytes.
     pub(crate) fn partial(&self, before: usize, after: usize) {
         adjust(&self.partial_bytes, before, after);
+    }
+}
+
+#[cfg(test)]
+impl Default for Limits {
+    fn default() -> Self {
+        Self::new(&Default::default(), &Default::default(), Clock::new())
     }
 }
 
@@ -556,60 +569,36 @@ mod tests {
     #[test]
     fn unsent_replies_have_a_common_limit() {
         const MIB: usize = 1 << 20;
-        let limits = Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        );
+        let limits = Limits::default();
         assert_eq!(limits.unsent(0, 1000), 0, "a little is not counted");
         assert!(limits.may_answer(MIB) && !limits.may_answer(MIB + 1));
         let first = limits.unsent(0, 300 * MIB);
         assert!(limits.is_tight());
         assert!(!limits.may_answer(5 << 10) && limits.may_answer(4 << 10));
-        assert!(limits.may_keep(80 * MIB) && !limits.may_keep(90 * MIB));
         let is_hopeless = |copied| limits.is_hopeless(copied, || u64::MAX);
         assert!(!is_hopeless(MIB));
         let second = limits.unsent(0, 300 * MIB);
-        assert!(!limits.may_keep(MIB) && limits.may_keep(16 << 10));
         assert!(is_hopeless(MIB) && !is_hopeless(64 << 10));
         assert_eq!((limits.unsent(first, 0), limits.unsent(second, 10)), (0, 0));
         assert!(!limits.is_tight());
     }
 
     #[test]
-    fn stalled_clients_stay_until_they_keep_others_waiting_or_endanger_the_process() {
+    fn stalled_clients_stay_until_they_endanger_the_process() {
         const MIB: usize = 1 << 20;
-        let limits = Limits::new(&Default::default(), &Default::default()).within(MemoryShares::of(288 << 20));
+        let limits = Limits::default().within(MemoryShares::of(288 << 20));
         // The buffer of 24 MiB is overfull, and the process has 100 MiB left.
         limits.unsent(0, 30 * MIB);
-        let excess =
-            |stalled, awaited, left: u64| limits.stalled_excess(stalled * MIB, awaited * MIB, || left << 20) / MIB;
-        assert_eq!(excess(30, 0, 100), 0, "nobody waits");
-        assert_eq!(excess(16, 1, 100), 0, "the readers make room");
-        assert_eq!(excess(18, 1, 100), 2, "less than a third is left");
-        assert_eq!(excess(8, 19, 100), 3, "a long reply can never fit");
-        assert_eq!(excess(30, 0, 29), 14, "the process nears its limit");
+        assert_eq!(
+            [100, 29].map(|left: u64| limits.dangerous_excess(|| left << 20) / MIB),
+            [0, 14]
+        );
         assert!(!limits.is_hopeless(MIB, || 100 << 20) && limits.is_hopeless(MIB, || 29 << 20));
     }
 
     #[test]
-    fn memory_required_to_queue_a_huge_reply_is_capped() {
-        const MIB: usize = 1 << 20;
-        let limits = Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        );
-        limits.unsent(0, 64 * MIB);
-        assert!(limits.may_keep(1000 * MIB));
-        limits.set_replaced(MIB);
-        assert!(!limits.may_keep(1000 * MIB));
-    }
-
-    #[test]
     fn data_shared_with_the_tree_does_not_count_as_reply_memory() {
-        let limits = Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        );
+        let limits = Limits::default();
         let shared = limits.unsent_shared(0, 1 << 30);
         assert!(limits.shares_much() && !limits.is_tight());
         limits.set_replaced(1 << 30);
@@ -625,7 +614,7 @@ mod tests {
             global_outstanding_limit: u32::MAX,
             ..Default::default()
         };
-        let limits = Limits::new(&config, &zebu_config::RequestThrottle::default());
+        let limits = Limits::new(&config, &zebu_config::RequestThrottle::default(), Clock::new());
         limits.submit(100_000, 800_000);
         assert!(limits.may_submit(1));
         limits.submit(100_000, 800_000);
@@ -639,11 +628,7 @@ mod tests {
     #[test]
     fn above_the_outstanding_limit_each_connection_has_one_small_batch() {
         let in_flight = |memory| {
-            let limits = Limits::new(
-                &zebu_config::Limits::default(),
-                &zebu_config::RequestThrottle::default(),
-            )
-            .within(memory);
+            let limits = Limits::default().within(memory);
             for _ in 0..100 {
                 let mut own = 0;
                 while limits.may_submit(own) {
@@ -671,7 +656,7 @@ mod tests {
             max_requests: NonZeroU32::new(1),
             ..Default::default()
         };
-        let limits = Limits::new(&zebu_config::Limits::default(), &throttle);
+        let limits = Limits::new(&zebu_config::Limits::default(), &throttle, Clock::new());
         limits.submit(1, 10);
         let mut waiting = Box::pin(limits.below_hard_bound());
         let runtime = tokio::runtime::Builder::new_current_thread()
@@ -696,7 +681,7 @@ mod tests {
             max_requests: NonZeroU32::new(3),
             ..Default::default()
         };
-        let limits = Limits::new(&zebu_config::Limits::default(), &throttle);
+        let limits = Limits::new(&zebu_config::Limits::default(), &throttle, Clock::new());
         assert_eq!((limits.room(0), limits.room(2), limits.room(5)), (3, 1, 0));
         limits.submit(3, 30);
         assert!(

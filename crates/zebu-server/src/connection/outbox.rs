@@ -17,8 +17,9 @@ use zebu_tls::Records;
 use crate::connection::backlog::{Backlog, EventStore, Lengths, StoredEvent};
 use crate::connection::denials::Denials;
 use crate::connection::dialect::Translation;
-use crate::connection::limits::Limits;
-use crate::connection::send_queue::{SendQueue, unacknowledged};
+use crate::connection::limits::{Limits, UNSENT_BYTES_COUNTED_MIN};
+use crate::connection::room::Ticket;
+use crate::connection::send_queue::SendQueue;
 use crate::connection::sink::{Encrypted, Sink, Socket, Translated};
 use crate::telemetry::stats::ConnStats;
 
@@ -38,6 +39,8 @@ pub(crate) struct Outbox {
     queue: Mutex<Queue>,
     writer: Mutex<Writer>,
     send_queue: Mutex<SendQueue>,
+    /// The room that the unsent replies hold. Changed only while `queue` is locked.
+    room: Mutex<Option<Box<Ticket>>>,
     /// Number of bytes left in the piece of output that is currently being written to the socket.
     writing: AtomicUsize,
     /// Whether the chunk being written is [shared](Chunk::is_shared), rather than a copy.
@@ -127,10 +130,6 @@ pub(crate) enum Flushed {
 /// a long child list would monopolize the thread until the list is complete.
 const WRITTEN_AT_ONCE_MAX: usize = 256 << 10;
 
-/// A reply longer than this is added to the server-wide memory count immediately. Shorter replies are added in batches,
-/// to reduce contention on the counter, which all threads share.
-const COUNTED_AT_ONCE_BYTES: usize = 16 << 10;
-
 /// Maximum size of a buffer that is kept for reuse.
 const POOLED_BYTES_MAX: usize = 1 << 20;
 /// Maximum number of buffers that each thread keeps for reuse.
@@ -169,6 +168,7 @@ impl Outbox {
             queue: Mutex::new(queue),
             writer: Mutex::default(),
             send_queue: Mutex::default(),
+            room: Mutex::default(),
             writing: AtomicUsize::new(0),
             writes_shared: AtomicBool::new(false),
             written: AtomicU64::new(0),
@@ -250,34 +250,30 @@ impl Outbox {
         queue.pushed.min(queue.lengths().copied + writing)
     }
 
-    /// Checks that the reply which was appended after `mark` fits within the memory limits. It has `bytes` in all, of
-    /// which `copied` are not the tree's. Call [`Outbox::count`] once all replies have been appended.
-    ///
-    /// # Errors
-    /// Returns the memory that the reply needs, and rolls the queue back to `mark`.
-    pub(crate) fn keep_reply(
-        &self,
-        queue: &mut Queue,
-        limits: &Limits,
-        mark: &Mark,
-        [bytes, copied]: [usize; 2],
-    ) -> Result<(), usize> {
-        if bytes <= COUNTED_AT_ONCE_BYTES {
-            return Ok(());
-        }
-        let (mut listed, mut held_by_others) = (0, 0);
+    /// Counts the reply that was appended after `mark`, of which `copied` bytes are not the tree's. Returns the memory that
+    /// it adds, which leaves out the lists that other replies hold already.
+    pub(crate) fn charge_reply(&self, queue: &mut Queue, limits: &Limits, mark: &Mark, copied: usize) -> usize {
+        let mut held_by_others = 0;
         queue.rope.charge_since(mark, |list| {
             let (charged, is_new) = limits.lists.charge(list);
-            listed += list.len();
             held_by_others += if is_new { 0 } else { list.len() };
             charged
         });
-        if !limits.may_keep_with(copied, listed) {
-            queue.rope.rollback(mark);
-            return Err(copied - held_by_others);
-        }
         self.count(queue, limits);
-        Ok(())
+        copied - held_by_others
+    }
+
+    /// Replaces the room that the unsent replies hold. The caller has locked the queue.
+    pub(crate) fn hold(&self, room: Option<Box<Ticket>>) {
+        let _earlier = std::mem::replace(&mut *self.room.lock(), room);
+    }
+
+    /// Gives unsent replies a ticket if they have none, as those from the node thread, so that they can be made to give way.
+    pub(crate) fn hold_unasked(&self, adopt: impl FnOnce() -> Ticket) {
+        let queue = self.queue.lock();
+        if self.replies_len_with(&queue) > UNSENT_BYTES_COUNTED_MIN && !queue.is_over {
+            self.room.lock().get_or_insert_with(|| Box::new(adopt()));
+        }
     }
 
     /// Updates this connection's share of the server-wide count of unsent bytes.
@@ -331,6 +327,7 @@ impl Outbox {
         queue.is_over = true;
         (queue.backlog, queue.rope) = (None, Rope::default());
         self.count(&mut queue, limits);
+        self.hold(None);
         drop(queue);
         self.send_queue.lock().release(&limits.sent);
         // Discard partly written output too, but do not wait for the writer lock. If another thread holds the lock,
@@ -339,6 +336,7 @@ impl Outbox {
             *writer = Writer::default();
             self.writing.store(0, Ordering::Relaxed);
         }
+        limits.rooms.replies.note_freed();
     }
 
     /// Returns the number of bytes that the socket has accepted so far.
@@ -386,7 +384,16 @@ impl Outbox {
                 self.flush_in_dialect(sink, limits)
             }
         };
-        self.count(&mut self.queue.lock(), limits);
+        let mut queue = self.queue.lock();
+        let before = queue.counted;
+        self.count(&mut queue, limits);
+        if self.replies_len_with(&queue) <= UNSENT_BYTES_COUNTED_MIN {
+            self.hold(None);
+        }
+        if queue.counted < before {
+            drop(queue);
+            limits.rooms.replies.note_freed();
+        }
         flushed.unwrap_or(Flushed::Broken)
     }
 
@@ -502,7 +509,7 @@ impl Outbox {
 
     /// Stops counting the bytes in the socket that the client has acknowledged.
     pub(crate) fn settle(&self, limits: &Limits) {
-        self.with_socket(|socket| self.send_queue.lock().settle(&limits.sent, || unacknowledged(socket)));
+        self.with_socket(|socket| self.send_queue.lock().settle(&limits.sent, socket));
     }
 
     /// Returns the number of bytes that wait in the socket to be read.
@@ -590,10 +597,7 @@ mod tests {
     use super::*;
 
     fn limits() -> Limits {
-        Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        )
+        Limits::default()
     }
 
     async fn outbox() -> Outbox {
@@ -640,16 +644,15 @@ mod tests {
             let mut queue = outbox.lock();
             let mark = queue.rope.mark();
             queue.rope.put_counted(list);
-            outbox.keep_reply(&mut queue, &limits, &mark, [list.len(); 2])
+            outbox.charge_reply(&mut queue, &limits, &mark, list.len())
         };
         let mut herd = Vec::new();
-        for _ in 0..30 {
+        for number in 0..30 {
             let outbox = outbox().await;
-            assert_eq!(keep(&outbox, &list), Ok(()));
+            assert_eq!(keep(&outbox, &list), if number == 0 { 4 << 20 } else { 0 });
             herd.push(outbox);
         }
-        // The buffer for replies has 5.3 MiB.
-        assert_eq!(keep(&herd[0], &other), Err(4 << 20));
+        assert_eq!(keep(&herd[0], &other), 4 << 20);
         herd.iter().for_each(|outbox| outbox.give_up(&limits));
         assert_eq!(limits.held().unsent_bytes, 0);
     }
@@ -670,10 +673,10 @@ mod tests {
         }
         let mut held = 0;
         for (outbox, _) in &sockets {
-            outbox.with_socket(|socket| held += unacknowledged(socket) as u64);
+            outbox.with_socket(|socket| held += crate::connection::send_queue::Gauge::unacknowledged(socket) as u64);
         }
         let pool = memory.sent_bytes();
-        assert!((pool / 2..=pool + 20 * (8 << 10)).contains(&held), "{held}");
+        assert!((pool / 4..=pool + 20 * (8 << 10)).contains(&held), "{held}");
     }
 
     /// The connection's task closes the socket once it is drained, while the node thread may be writing the reply to

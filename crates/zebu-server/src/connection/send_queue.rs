@@ -3,10 +3,15 @@
 //! A socket keeps each byte until the client has acknowledged it. On a full link, that is over 100 KiB for each connection.
 //! `TCP_NOTSENT_LOWAT` does not cover bytes on their way, and `SO_SNDBUF` would slow a socket down for good. So a write first
 //! pays for its bytes from a common pool, and the kernel is asked how many of them have left.
+//!
+//! The second half of the pool is only for bytes that will leave soon, so slow clients cannot use it up.
 
+#[cfg(target_os = "linux")]
+use std::os::fd::AsRawFd as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use socket2::Socket;
 use zebu_node::MemoryShares;
 
 /// Each socket may hold this much without the pool, so that no connection depends on the others to make progress.
@@ -17,6 +22,15 @@ const PIECE_BYTES_MIN: usize = OWN_BYTES / 2;
 const PIECE_BYTES_MAX: usize = 1 << 20;
 /// The kernel does not report acknowledgments. A held write is tried again after 1 ms, and then ever later, up to this time.
 const RETRY_MAX: Duration = Duration::from_millis(32);
+
+/// What the kernel knows about a socket.
+pub(crate) trait Gauge {
+    /// Returns the bytes that the socket has taken, and that its peer has not acknowledged.
+    fn unacknowledged(&self) -> usize;
+
+    /// Returns how many bytes the peer has room for and the link delivers in a tenth of a second, if that is known.
+    fn reach(&self) -> Option<usize>;
+}
 
 /// What all send queues share.
 #[derive(Default)]
@@ -53,24 +67,31 @@ impl SendPool {
     }
 
     pub(crate) fn is_scarce(&self) -> bool {
-        self.drawn() > self.max.load(Ordering::Relaxed) / 2
+        self.drawn() > self.max.load(Ordering::Relaxed) / 4
     }
 }
 
 impl SendQueue {
-    /// Returns how many of `wanted` bytes may be written now. `measure` returns what the socket holds. Call
-    /// [`SendQueue::note_written`] after the write.
-    pub(crate) fn allow(&mut self, wanted: usize, pool: &SendPool, measure: impl FnOnce() -> usize) -> usize {
+    /// Returns how many of `wanted` bytes may be written now. Call [`SendQueue::note_written`] after the write.
+    pub(crate) fn allow(&mut self, wanted: usize, pool: &SendPool, socket: &impl Gauge) -> usize {
         let waited = self.retry.take();
         if self.is_released || self.bytes + wanted <= OWN_BYTES + self.drawn {
             return wanted;
         }
-        self.bytes = measure();
+        self.bytes = socket.unacknowledged();
         let needed = (self.bytes + wanted.min(PIECE_BYTES_MAX)).saturating_sub(OWN_BYTES);
         // A queue grows to half of what the others leave. Busy queues thus approach equal parts, and leave one for a newcomer.
-        let left = (pool.max.load(Ordering::Relaxed) + self.drawn).saturating_sub(pool.drawn());
+        let part_of = |max: usize| (max + self.drawn).saturating_sub(pool.drawn()) / 2;
+        let max = pool.max.load(Ordering::Relaxed);
+        let most = match part_of(max / 2) {
+            modest if needed <= modest => modest,
+            modest => socket
+                .reach()
+                .unwrap_or(usize::MAX)
+                .clamp(modest, part_of(max).max(modest)),
+        };
         let held = self.drawn.min(self.bytes.saturating_sub(OWN_BYTES));
-        self.draw(needed.min(left / 2).max(held), pool);
+        self.draw(needed.min(most).max(held), pool);
         let allowed = (OWN_BYTES + self.drawn).saturating_sub(self.bytes).min(wanted);
         if allowed >= wanted.min(PIECE_BYTES_MIN) {
             return allowed;
@@ -86,9 +107,9 @@ impl SendQueue {
     }
 
     /// Returns to the pool what the client has acknowledged since the last write.
-    pub(crate) fn settle(&mut self, pool: &SendPool, measure: impl FnOnce() -> usize) {
+    pub(crate) fn settle(&mut self, pool: &SendPool, socket: &impl Gauge) {
         if self.has_drawn() {
-            self.bytes = measure();
+            self.bytes = socket.unacknowledged();
             self.note_written(0, pool);
         }
     }
@@ -119,23 +140,51 @@ impl SendQueue {
     }
 }
 
-/// Returns the bytes that a socket has taken, and that its peer has not acknowledged: `SIOCOUTQ` in tcp(7). A sandbox may
-/// answer 0, and then nothing is held.
 #[cfg(target_os = "linux")]
-#[allow(unsafe_code, reason = "neither rustix nor socket2 wraps this request")]
-pub(crate) fn unacknowledged(socket: &impl std::os::fd::AsFd) -> usize {
-    use std::os::fd::AsRawFd as _;
+#[allow(unsafe_code, reason = "neither rustix nor socket2 wraps these requests")]
+impl Gauge for Socket {
+    /// Asks for `SIOCOUTQ` in tcp(7). A sandbox may answer 0, and then nothing is held.
+    fn unacknowledged(&self) -> usize {
+        let mut bytes: libc::c_int = 0;
+        // SAFETY: The descriptor is borrowed for the call, and the request writes one `int`. After an error, that stays 0.
+        unsafe { libc::ioctl(self.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
+        bytes.try_into().unwrap_or(0)
+    }
 
-    let mut bytes: libc::c_int = 0;
-    // SAFETY: The descriptor is borrowed for the call, and the request writes one `int`. After an error, that stays 0.
-    unsafe { libc::ioctl(socket.as_fd().as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-    bytes.try_into().unwrap_or(0)
+    /// Asks for `TCP_INFO`, which has the peer's window since Linux 5.4.
+    fn reach(&self) -> Option<usize> {
+        let mut length = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).ok()?;
+        // SAFETY: The struct has only integers, and the kernel writes at most `length` bytes of it.
+        let (result, info) = unsafe {
+            let mut info: libc::tcp_info = std::mem::zeroed();
+            let place = (&raw mut info).cast();
+            (
+                libc::getsockopt(
+                    self.as_raw_fd(),
+                    libc::IPPROTO_TCP,
+                    libc::TCP_INFO,
+                    place,
+                    &raw mut length,
+                ),
+                info,
+            )
+        };
+        let has_window = result == 0 && length as usize > std::mem::offset_of!(libc::tcp_info, tcpi_snd_wnd);
+        let bytes = has_window.then(|| (info.tcpi_delivery_rate / 10).min(info.tcpi_snd_wnd.into()))?;
+        bytes.try_into().ok()
+    }
 }
 
 /// Only Linux charges sockets to a memory limit.
 #[cfg(not(target_os = "linux"))]
-pub(crate) const fn unacknowledged<S>(_socket: &S) -> usize {
-    0
+impl Gauge for Socket {
+    fn unacknowledged(&self) -> usize {
+        0
+    }
+
+    fn reach(&self) -> Option<usize> {
+        None
+    }
 }
 
 #[cfg(test)]
@@ -143,6 +192,28 @@ mod tests {
     use super::*;
 
     const MEMORY: MemoryShares = MemoryShares::of(64 << 20);
+
+    /// A socket that holds these bytes, and whose reach is not known.
+    impl Gauge for usize {
+        fn unacknowledged(&self) -> usize {
+            *self
+        }
+
+        fn reach(&self) -> Option<usize> {
+            None
+        }
+    }
+
+    /// A socket that holds these bytes, and has this reach.
+    impl Gauge for [usize; 2] {
+        fn unacknowledged(&self) -> usize {
+            self[0]
+        }
+
+        fn reach(&self) -> Option<usize> {
+            Some(self[1])
+        }
+    }
 
     fn pool() -> SendPool {
         let pool = SendPool::default();
@@ -152,7 +223,7 @@ mod tests {
 
     /// Writes as much as is allowed to a socket that holds `held` bytes, and that sends nothing.
     fn fill(queue: &mut SendQueue, pool: &SendPool, mut held: usize) -> usize {
-        while let allowed @ 1.. = queue.allow(100_000, pool, || held) {
+        while let allowed @ 1.. = queue.allow(100_000, pool, &held) {
             queue.note_written(allowed, pool);
             held += allowed;
         }
@@ -167,10 +238,21 @@ mod tests {
         let held = Vec::from_iter(queues.iter_mut().map(|queue| fill(queue, &pool, 0)));
         assert!(held[0] > 2 << 20 && held.iter().all(|bytes| *bytes >= OWN_BYTES));
         assert!(held.iter().sum::<usize>() as u64 <= MEMORY.sent_bytes() + 1000 * OWN_BYTES as u64);
-        queues[0].settle(&pool, || 0);
+        queues[0].settle(&pool, &0);
         assert!(fill(&mut queues[999], &pool, held[999]) > 1 << 20);
         queues.iter_mut().for_each(|queue| queue.release(&pool));
         assert_eq!(pool.drawn(), 0);
+    }
+
+    #[test]
+    fn clients_that_stand_still_leave_half_of_the_pool() {
+        let (pool, mut healthy) = (pool(), SendQueue::default());
+        for mut queue in (0..1000).map(|_| SendQueue::default()) {
+            let allowed = queue.allow(500_000, &pool, &[0, 0]);
+            queue.note_written(allowed, &pool);
+        }
+        assert!(pool.drawn() as u64 <= MEMORY.sent_bytes() / 2);
+        assert_eq!(healthy.allow(500_000, &pool, &[0, 500_000]), 500_000);
     }
 
     #[test]
@@ -179,7 +261,7 @@ mod tests {
         let mut held = [0; 10];
         for _ in 0..20 {
             held = queues.each_mut().map(|queue| {
-                queue.settle(&pool, || 0);
+                queue.settle(&pool, &0);
                 fill(queue, &pool, 0)
             });
         }
@@ -194,7 +276,7 @@ mod tests {
         let (pool, mut queue) = (pool(), SendQueue::default());
         let held = fill(&mut queue, &pool, 0);
         let mut attempt = |held| {
-            let allowed = queue.allow(10_000, &pool, || held);
+            let allowed = queue.allow(10_000, &pool, &held);
             (allowed, queue.retry().map(|wait| wait.as_millis()))
         };
         assert_eq!(

@@ -9,7 +9,7 @@ use tokio::net::tcp::OwnedWriteHalf;
 use zebu_tls::Records;
 
 use crate::connection::dialect::Translation;
-use crate::connection::send_queue::{SendPool, SendQueue, unacknowledged};
+use crate::connection::send_queue::{SendPool, SendQueue};
 
 /// Where a connection's output is written: either to the socket, or to the TLS layer in front of the socket.
 pub(super) trait Sink {
@@ -41,7 +41,7 @@ impl Socket<'_> {
             return self.write_now(slices);
         };
         let (mut queue, wanted) = (queue.lock(), slices.iter().map(|slice| slice.len()).sum());
-        let written = match queue.allow(wanted, pool, || unacknowledged(self.half.as_ref())) {
+        let written = match queue.allow(wanted, pool, &*SockRef::from(self.half.as_ref())) {
             allowed if allowed == wanted => self.write_now(slices),
             0 => {
                 self.may_retry.store(false, Ordering::Relaxed);

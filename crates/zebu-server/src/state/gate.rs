@@ -125,6 +125,11 @@ pub(crate) fn lacks_required_id(shared: &Shared, ids: &[Id]) -> bool {
     schemes.is_some_and(|schemes| !ids.iter().any(|id| schemes.contains(&id.scheme) && is_proved(id)))
 }
 
+/// Returns whether a client with these identities may do nothing but log in.
+pub(crate) fn awaits_login(shared: &Shared, ids: &[Id]) -> bool {
+    lacks_required_id(shared, ids) || precedes_root_acl(shared, ids)
+}
+
 /// Returns whether the server both checks passwords and requires a login. Only then does the requirement extend to what Java
 /// ZooKeeper leaves open to everybody, such as the admin command `dump`.
 pub(crate) const fn keeps_strangers_out(config: &Config) -> bool {

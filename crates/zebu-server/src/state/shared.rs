@@ -275,7 +275,7 @@ impl Shared {
         };
         memory.update(|used| used.tree = replica.tree().memory_bytes());
         replica.limit_memory(memory.shares.get());
-        let limits = Limits::new(&config.limits, &config.request_throttle).within(memory.shares.get());
+        let limits = Limits::new(&config.limits, &config.request_throttle, clock).within(memory.shares.get());
         let connection_throttle = ConnectionThrottle::new(&config.connection_throttle, hash_seed);
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;
         let beyond_frames = |bytes: usize| bytes.max(frame_bytes_max.saturating_mul(4));

@@ -301,3 +301,17 @@ fn handshake_with_options_gets_no_session_while_the_setting_is_off() {
         assert_eq!(socket.read(&mut [0]).unwrap(), 0);
     }
 }
+
+#[test]
+fn large_block_needs_the_required_login_before_it() {
+    let running = start(|config| {
+        (config.keeper_enabled, config.auth.enforced_schemes) = (true, Some(vec!["digest".into()]));
+    });
+    let write = Op::set("/", vec![0; 500_000], -1);
+    let mut stranger = ALL_OPTIONS.client(running.address);
+    // The server may close the connection while the request is still being sent.
+    assert!(stranger.must(&write).is_err());
+    let mut known = ALL_OPTIONS.client(running.address);
+    let replies = known.call_all(&[Op::auth("digest", "user:password"), write]).unwrap();
+    assert!(replies.iter().all(|(reply, _)| reply.err == 0));
+}

@@ -149,6 +149,24 @@ fn a_client_without_the_required_identity_receives_an_error_and_is_closed() {
     assert_eq!(known.ask(&Op::Close).err, 0);
 }
 
+/// Only the first bytes of each request are sent, so the server cannot have waited for the rest.
+#[test]
+fn a_large_request_before_a_required_login_is_refused_by_its_header() {
+    let running = start(|config| config.auth.enforced_schemes = Some(vec!["digest".into()]));
+    let login = |bytes| Op::auth("digest", &format!("user:{}", "p".repeat(bytes)));
+    let token = |bytes| Op::Sasl(Some(vec![0; bytes]));
+    for op in [Op::set("/", vec![0; 20_000], -1), login(100_000), token(100_000)] {
+        let mut stranger = client(&running).unwrap();
+        stranger.socket().write_all(&op.frame(7)[..100]).unwrap();
+        let reply = stranger.reply().unwrap();
+        assert_eq!((reply.xid, reply.err, stranger.reply()), (7, -124, None));
+    }
+    let mut known = client(&running).unwrap();
+    for op in [token(65_535), login(65_535), Op::set("/", vec![0; 500_000], -1)] {
+        assert_eq!(known.ask(&op).err, 0);
+    }
+}
+
 /// A client that pipelines many large reads must get every reply. The queued replies take hardly any memory, because
 /// they reference the values in the tree instead of copying them.
 #[test]

@@ -3,15 +3,12 @@
 //! A few compressed bytes can stand for a megabyte. So a block is unpacked only when all earlier requests are handled,
 //! and a large one only with a reservation of memory.
 
-use std::sync::Arc;
 use std::time::Instant;
 
-use zebu_proto::Millis;
 use zebu_proto::client::dialect::{Block, Dialect, DialectError};
 
-use super::{Incoming, MUCH_BYTES, Room, forget_front};
+use super::{Incoming, MUCH_BYTES, Reservation, forget_front};
 use crate::clients::requests::{Flow, Handled};
-use crate::connection::frame_room::FrameRoom;
 use crate::connection::limits::PARTIAL_BYTES_MIN;
 
 const LOG_TARGET: &str = "zebu_server::client";
@@ -30,7 +27,7 @@ pub(super) struct Untranslated {
     /// Number of bytes at the start of `plain` that are translated.
     plain_used: usize,
     /// The reservation for blocks. It exists before the input buffer is long enough to need its own, and as long.
-    pub(super) room: Option<Box<Room>>,
+    pub(super) room: Option<Box<Reservation>>,
 }
 
 impl Untranslated {
@@ -62,17 +59,11 @@ impl Untranslated {
         !self.plain.is_empty() || !matches!(Block::first(&self.packed), Ok(None))
     }
 
-    /// Asks for a reservation if the next block needs one, and gives it up when it is no longer needed. `kept` is the
-    /// length of the input buffer.
-    pub(super) fn settle(
-        &mut self,
-        budget: &Arc<FrameRoom>,
-        kept: usize,
-        (used, flow): Handled,
-        now: impl FnOnce() -> Millis,
-    ) {
+    /// Gives the reservation up when it is no longer needed, and returns whether the next block needs a new one. `kept` is
+    /// the length of the input buffer.
+    fn settle(&mut self, kept: usize, (used, flow): Handled) -> bool {
         if !self.is_compressed {
-            return;
+            return false;
         }
         let unpacked = kept + self.plain.len();
         let next = match Block::first(&self.packed) {
@@ -84,9 +75,7 @@ impl Untranslated {
         if !is_needed || (used > 0 && unpacked < PARTIAL_BYTES_MIN) {
             self.room = None;
         }
-        if is_needed && flow == Flow::Read && self.room.is_none() {
-            self.room = Some(Room::ask(budget, ROOM_BYTES, now));
-        }
+        is_needed && flow == Flow::Read && self.room.is_none()
     }
 
     /// Unpacks as many blocks as the reservation allows, unless earlier content is left.
@@ -94,7 +83,7 @@ impl Untranslated {
         if !self.plain.is_empty() {
             return Ok(());
         }
-        let bytes_max = match self.room.as_deref().and_then(Room::reserved_bytes) {
+        let bytes_max = match self.room.as_deref().and_then(Reservation::granted_bytes) {
             Some(_) => Block::PLAIN_BYTES_MAX,
             None => (PARTIAL_BYTES_MIN - 1).saturating_sub(kept),
         };
@@ -116,6 +105,28 @@ impl Untranslated {
 }
 
 impl Incoming {
+    /// Reserves memory for the next compressed block if it is large. Returns what the connection does next.
+    pub(super) fn settle_blocks(&mut self, (used, flow): Handled) -> Flow {
+        let Some(bytes) = &mut self.untranslated else {
+            return flow;
+        };
+        let is_needed = bytes.settle(self.kept.len(), (used, flow));
+        let may_have_login = !bytes.plain.is_empty();
+        if is_needed && self.awaits_login() {
+            if may_have_login {
+                return flow;
+            }
+            let cause = "the client sent a large compressed block before its login";
+            self.shared.clients.faults.refused(self.conn.peer, cause);
+            return Flow::Closed;
+        }
+        let room = is_needed.then(|| self.reserve(&self.shared.clients.limits.rooms.blocks, ROOM_BYTES));
+        if let (Some(bytes), Some(_)) = (&mut self.untranslated, &room) {
+            bytes.room = room;
+        }
+        flow
+    }
+
     /// Translates and handles the next portion of the received bytes.
     pub(super) fn translate(&mut self) -> Flow {
         let mut frames = Vec::new();
@@ -163,10 +174,12 @@ impl Incoming {
 
 #[cfg(test)]
 mod tests {
-    use zebu_node::MemoryShares;
+    use zebu_node::{MemoryShares, Wish};
+    use zebu_proto::Millis;
 
     use super::*;
     use crate::connection::limits::Limits;
+    use crate::connection::room::Work;
 
     fn compressed(contents: &[&[u8]]) -> Box<Untranslated> {
         let mut handshake = [0; 45];
@@ -178,41 +191,40 @@ mod tests {
 
     /// Asks for room, and returns how many bytes are then unpacked.
     fn unpacked(bytes: &mut Untranslated, limits: &Limits, used: usize) -> usize {
-        bytes.settle(&limits.blocks, 0, (used, Flow::Read), || Millis(0));
+        if bytes.settle(0, (used, Flow::Read)) {
+            let ticket = limits
+                .rooms
+                .blocks
+                .ask(Work::default(), Wish::new(ROOM_BYTES, Millis(0)), 0);
+            bytes.room = Some(Box::new(Reservation {
+                ticket,
+                bytes: ROOM_BYTES,
+            }));
+        }
         bytes.unpack(0).unwrap();
         std::mem::take(&mut bytes.plain).len()
     }
 
-    #[tokio::test]
-    async fn large_blocks_are_unpacked_one_at_a_time_and_in_turns() {
-        let limits = Limits::new(
-            &zebu_config::Limits::default(),
-            &zebu_config::RequestThrottle::default(),
-        );
-        let limits = limits.within(MemoryShares::of(64 << 20));
+    #[test]
+    fn large_blocks_are_unpacked_one_at_a_time_and_in_turns() {
+        let limits = Limits::default().within(MemoryShares::of(64 << 20));
         let large = &vec![0; Block::PLAIN_BYTES_MAX][..];
         let (mut first, mut second) = (compressed(&[large; 3]), compressed(&[large]));
         assert_eq!(unpacked(&mut first, &limits, 0), large.len());
         assert_eq!(unpacked(&mut second, &limits, 0), 0);
-        assert!(limits.stuck_frames() > 0);
         let mut small = compressed(&[&[0; 1000][..]; 100]);
         assert_eq!(
             unpacked(&mut small, &limits, 0),
             16_000,
             "small blocks need no reservation"
         );
-
-        let is_waiting = tokio::time::timeout(std::time::Duration::ZERO, second.room.as_mut().unwrap().wait());
-        assert!(is_waiting.await.is_err());
         assert_eq!(
             unpacked(&mut first, &limits, 1),
             0,
             "after a request, the other is next"
         );
-        second.room.as_mut().unwrap().wait().await;
         assert_eq!(unpacked(&mut second, &limits, 0), large.len());
         assert_eq!(unpacked(&mut second, &limits, 1), 0);
-        first.room.as_mut().unwrap().wait().await;
         assert_eq!(unpacked(&mut first, &limits, 0), large.len());
     }
 }

@@ -68,10 +68,9 @@ impl<'a> Turn<'a> {
                 break;
             };
             let (added, copied) = (queue.rope.len() - before, queue.rope.copied() - copied_before);
-            if let Err(needed) = self.conn.outbox.keep_reply(queue, limits, &mark, [added, copied]) {
+            if !self.keep_reply(queue, &mark, [added, copied]) {
                 // Retry the read once there is enough memory for the reply. If the read has set a watch that fires
                 // meanwhile, the client ignores the event, and the retry sets the watch again.
-                self.state.waits_for_room = Some(needed.try_into().unwrap_or(u32::MAX));
                 break;
             }
             used += frame.whole.len();
@@ -127,7 +126,7 @@ impl<'a> Turn<'a> {
         if flow == Flow::Wait {
             self.conn.close(Close::AfterOutput);
         }
-        if self.state.waits_for_room.is_some() {
+        if self.state.waits_for_room {
             flow = Flow::Wait;
         }
         if yields || is_unfinished {
@@ -182,6 +181,9 @@ impl<'a> Turn<'a> {
         resumed: &mut WatchesResumed,
         out: &mut Rope,
     ) -> Option<(Manner, After)> {
+        if frame.op == OpCode::MultiRead.code() && self.batch_must_wait(replica, frame.body) {
+            return None;
+        }
         let (watches, RequestFrame { xid, op, body, .. }) = (&self.shared.watches, *frame);
         let reader = Reader {
             conn: self.conn,

@@ -4,16 +4,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use zebu_node::{Close, Connection, Rope, auth};
-use zebu_proto::client::{ReplyHeader, Request, RequestFrame};
-use zebu_proto::jute::Write;
+use zebu_proto::client::{ReplyHeader, Request, RequestFrame, RequestHeader};
+use zebu_proto::jute::{Reader, Write};
 use zebu_proto::{ErrorCode, Id, OpCode, Xid, Zxid};
 use zebu_sasl::{SaslError, ServerExchange, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
-use super::{Flow, Handled, Requests, Turn};
+use super::{Flow, Handled, Requests, Turn, announced_bytes, op_has};
 use crate::base::java_text::Host;
 use crate::connection::conn::Conn;
 use crate::connection::users::Users;
+use crate::state::gate;
 use crate::state::logins::{self, Failed};
 use crate::state::shared::Shared;
 
@@ -22,6 +23,9 @@ const LOG_TARGET: &str = "zebu_server::requests::authentication";
 /// Delay before replying to a failed login. This is a workaround for the Python client kazoo, which misreports the
 /// failure as a timeout if the reply arrives before its `start` method has noticed the connection.
 const FAILED_LOGIN_PAUSE: Duration = Duration::from_millis(100);
+
+/// The longest request before a required login. The largest tokens of Kerberos, those of Active Directory, have 64 KiB.
+const LOGIN_BYTES_MAX: usize = 96 << 10;
 
 /// The state of a client's SASL login.
 pub(super) struct Login {
@@ -81,6 +85,32 @@ impl Turn<'_> {
             zebu_node::encode_refusal(self.conn, frame.op, header, out)
         });
         self.conn.close(Close::AfterOutput);
+    }
+
+    /// Refuses `frame`, and all `bytes` behind it, because the client has not given the required login.
+    pub(super) fn refuse_without_login(&mut self, frame: &RequestFrame<'_>, bytes: &[u8]) -> Handled {
+        self.submit();
+        self.count_received();
+        self.log_refusal(match op_has(frame.op, OpCode::proves_identity) {
+            true => "the client sent a login of more than 96 KiB",
+            false => "the client sent a request before authenticating with a required scheme (enforce.auth.schemes, sessionRequireClientSASLAuth, sasl.protectRoot)",
+        });
+        logins::note_refused(self.shared, &self.ids, self.conn.peer);
+        self.refuse(frame, gate::error_without_login(&self.shared.config));
+        (bytes.len(), Flow::Wait)
+    }
+
+    /// Refuses a large request by its header if it comes before a required login, so that strangers take no shared room.
+    #[cold]
+    pub(super) fn refuse_large_before_login(&mut self, bytes: &[u8]) -> Option<Handled> {
+        let size = announced_bytes(bytes);
+        if size > self.shared.clients.frame_bytes_max || !gate::awaits_login(self.shared, &self.ids) {
+            return None;
+        }
+        let RequestHeader { xid, op } = RequestHeader::decode(&mut Reader::new(&bytes[4..])).ok()?;
+        let (body, whole) = (&[][..], &[][..]);
+        let is_login = op_has(op, OpCode::proves_identity) && size <= LOGIN_BYTES_MAX;
+        (!is_login).then(|| self.refuse_without_login(&RequestFrame { xid, op, body, whole }, bytes))
     }
 
     /// Logs why a client was refused.

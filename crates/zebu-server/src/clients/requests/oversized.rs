@@ -3,12 +3,6 @@
 //! Java ZooKeeper closes the connection, which clients take for a fault of the network: they send the same again for
 //! ever. zebu drops the bytes as they arrive, and answers with `BadArguments`. No other thread or server sees the request,
 //! so the reply waits until the connection has nothing in flight, and later requests wait for the reply.
-//!
-//! While a long `setWatches` request waits for its turn to reserve memory, the client's TCP stack retries less and less
-//! often, so it may be slow to resume sending when its turn comes. The server must not mistake that delay for a stalled
-//! connection, which it would close. The server therefore gives the client as much extra time as the client has waited,
-//! up to 30 s. For example, a client that has waited for 5 s may send nothing for another 5 s before the server
-//! considers it stalled.
 
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::sync::atomic::Ordering;
@@ -73,7 +67,7 @@ impl Turn<'_> {
         else {
             return Break(self.close_for_length(len));
         };
-        if gate::lacks_required_id(self.shared, &self.ids) {
+        if gate::awaits_login(self.shared, &self.ids) {
             return Break(self.close_for_length(len));
         }
         let report = |excess, limit| {

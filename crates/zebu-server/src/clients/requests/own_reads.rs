@@ -81,12 +81,13 @@ impl Turn<'_> {
                     true
                 });
                 *counted = None;
-                if !is_answered && !clients.limits.may_keep(read.bytes()) {
-                    // Begin again later. Two requests that waited with their results could wait for each other.
-                    self.state.waits_for_room = Some(read.bytes().try_into().unwrap_or(u32::MAX));
-                    return false;
+                if !is_answered {
+                    *counted = Some(clients.limits.count_unfinished(read.bytes()));
+                    if !self.find_room(read.bytes(), false) {
+                        // Begin again later. Two requests that waited with their results could wait for each other.
+                        return false;
+                    }
                 }
-                *counted = Some(clients.limits.count_unfinished(read.bytes()));
                 is_answered
             }
         };

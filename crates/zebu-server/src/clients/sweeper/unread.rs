@@ -11,6 +11,7 @@ use std::time::Duration;
 use zebu_node::{Close, MemoryShares};
 
 use crate::connection::conn::Conn;
+use crate::connection::transfer::Direction;
 use crate::state::shared::Shared;
 use crate::state::thread::PanicGuard;
 
@@ -64,7 +65,7 @@ fn check(shared: &Shared, memory: MemoryShares) -> bool {
     if may_exceed(&waiting) {
         let room =
             memory.unread_bytes(shared.memory.measure().unwrap_or(0) + shared.clients.limits.sent.drawn() as u64);
-        for conn in fullest(waiting, room) {
+        for conn in first_to_close(waiting, room, |conn| merit(conn)) {
             conn.close(Close::Now);
             tracing::warn!(target: LOG_TARGET, peer = %conn.peer, "connection closed: the requests that wait in sockets do not fit into the memory; let fewer clients send much at the same time, or raise the memory limit");
         }
@@ -82,10 +83,24 @@ fn total<T>(sockets: &[(u64, T)]) -> u64 {
     sockets.iter().map(|(bytes, _)| bytes).sum()
 }
 
-/// Returns the fullest sockets, without which the others fit into `room`.
-fn fullest<T>(mut sockets: Vec<(u64, T)>, room: u64) -> impl Iterator<Item = T> {
+/// Returns how much a client deserves to stay. A healthy one has only just begun to wait, and may have shown its speed.
+fn merit(conn: &Conn) -> u64 {
+    const CREDIT_MS: u64 = 2000;
+    const PRECISION_MS: u64 = 500;
+    let is_quick = (conn.record.pace(Direction::Request)).is_some_and(|pace| pace.ms_for(1 << 20) < PRECISION_MS);
+    let since = conn.record.waiting_since().map_or(u64::MAX, |since| since.0);
+    since.saturating_add(if is_quick { CREDIT_MS } else { 0 }) / PRECISION_MS
+}
+
+/// Returns the sockets without which the others fit into `room`: those of least merit, and among these the fullest.
+fn first_to_close<T, M: Ord>(
+    mut sockets: Vec<(u64, T)>,
+    room: u64,
+    merit: impl Fn(&T) -> M,
+) -> impl Iterator<Item = T> {
     let mut left = total(&sockets);
-    sockets.sort_unstable_by_key(|(bytes, _)| Reverse(*bytes));
+    let is_small = |bytes| bytes < MemoryShares::SOCKET_BYTES_MIN / 2;
+    sockets.sort_by_cached_key(|(bytes, socket)| (is_small(*bytes), merit(socket), Reverse(*bytes)));
     sockets.into_iter().map_while(move |(bytes, socket)| {
         let is_too_much = left > room;
         left -= bytes;
@@ -98,8 +113,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_as_many_sockets_are_closed_as_needed_and_the_fullest_first() {
-        let closed = |room| String::from_iter(fullest(vec![(1, 'a'), (50, 'b'), (0, 'c'), (20, 'd')], room));
-        assert_eq!([71, 70, 20, 0].map(closed), ["", "b", "bd", "bda"]);
+    fn only_as_many_sockets_are_closed_as_needed_and_the_healthy_ones_last() {
+        let sockets = [(1, 'a'), (500, 'b'), (0, 'c'), (200, 'd'), (900, 'H')].map(|(kib, name)| (kib << 10, name));
+        let closed = |kib: u64| String::from_iter(first_to_close(sockets.to_vec(), kib << 10, |name| *name == 'H'));
+        assert_eq!([1601, 1600, 1000, 0].map(closed), ["", "b", "bd", "bdHa"]);
     }
 }

@@ -14,7 +14,7 @@ use super::caller::Caller;
 use super::changes::Expected;
 use super::own_client::OwnClient;
 use super::refusal::sentence;
-use super::{Answer, Console, Refusal, nodes};
+use super::{Answer, Console, Refusal, body, nodes};
 use crate::state::shared::Shared;
 
 const PERMISSIONS: [(Perms, &str); 5] = [
@@ -55,13 +55,20 @@ struct Grant {
 pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller, mut request: Request) -> Answer {
     let (path, expected) = (nodes::path_of(&request)?.to_owned(), Expected::parse(&request)?);
     caller.check_trust(nodes::serving(shared)?.tree(), &path, Perms::ADMIN)?;
-    let acl = parse(shared, &request.body.read(shared.clients.frame_bytes_max).await?)?;
+    let text = body::receive(shared, &mut request, shared.clients.frame_bytes_max).await?;
+    let turn = match text.is_large() {
+        true => console.large_acl.clone().acquire_owned().await.ok(),
+        false => None,
+    };
+    let acl = parse(shared, text.bytes())?;
+    drop(text);
     let loses = lost(nodes::serving(shared)?.tree(), &caller, &path, &acl)?;
     let outcome = json!({ "path": path, "loses": loses });
     if nodes::switch(&request, "dryRun")? {
         return Ok(outcome);
     }
     let make = move |shared: &Shared, caller: &Caller, client: &Client| {
+        let _turn = turn;
         caller.check_trust(nodes::serving(shared)?.tree(), &path, Perms::ADMIN)?;
         client.set_acl(&path, &acl, expected.version(shared, &path)?)?;
         Ok(outcome)

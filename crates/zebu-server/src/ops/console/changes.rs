@@ -12,7 +12,7 @@ use zebu_tree::Tree;
 
 use super::caller::Caller;
 use super::own_client::OwnClient;
-use super::{Answer, Console, Refusal, nodes};
+use super::{Answer, Console, Refusal, body, nodes};
 use crate::state::shared::Shared;
 
 /// Handles `POST`, `PUT` and `DELETE` requests to `node`. The request body is the node's new data, unless `null=true`. All
@@ -22,12 +22,12 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Call
     let change = Change::parse(&request, &path)?;
     // The check comes before the session, whose start is a write too.
     change.check_trust(nodes::serving(shared)?.tree(), &caller, &path)?;
-    let data = request.body.read(shared.clients.frame_bytes_max).await?;
+    let data = body::receive(shared, &mut request, shared.clients.frame_bytes_max).await?;
     let is_null = nodes::switch(&request, "null")?;
     let make = move |shared: &Shared, caller: &Caller, client: &Client| {
         // The body may have taken long to arrive.
         change.check_trust(nodes::serving(shared)?.tree(), caller, &path)?;
-        let data = (!is_null).then_some(&data[..]);
+        let data = (!is_null).then_some(data.bytes());
         match change {
             Change::Create(creation) => return creation.make(shared, caller, client, &path, data),
             Change::SetData(expected) => _ = client.set_data(&path, data, expected.version(shared, &path)?)?,

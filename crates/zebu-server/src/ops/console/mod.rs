@@ -41,6 +41,7 @@ use crate::state::shared::Shared;
 
 mod acl_changes;
 mod acls;
+mod body;
 mod caller;
 mod changes;
 mod children;
@@ -97,8 +98,8 @@ pub(crate) struct Console {
     changes: Arc<Semaphore>,
     /// Held while a whole subtree is read or changed.
     subtree_turn: Arc<Semaphore>,
-    /// Held while the file of an upload arrives or waits for that turn.
-    arriving_file: tokio::sync::Mutex<()>,
+    /// Held while a large ACL is in its parsed form, which takes many times the memory of its text.
+    large_acl: Arc<Semaphore>,
     /// Limits the connections that visitors make this server open to other members.
     questions: Semaphore,
     /// Handle to the threads that serve clients. Set once those threads have started.
@@ -116,7 +117,7 @@ impl Default for Console {
             turns: Arc::new(Semaphore::new(TURNS)),
             changes: Arc::new(Semaphore::new(CHANGES)),
             subtree_turn: Arc::new(Semaphore::new(1)),
-            arriving_file: tokio::sync::Mutex::default(),
+            large_acl: Arc::new(Semaphore::new(1)),
             questions: Semaphore::new(QUESTIONS),
             entrance: OnceLock::new(),
         }

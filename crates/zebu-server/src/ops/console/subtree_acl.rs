@@ -16,7 +16,7 @@ use super::acl_changes::{AclChanges, Kind};
 use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::walk::{Limits, Walk};
-use super::{Answer, Console, Refusal, acls, nodes, while_holding};
+use super::{Answer, Console, Refusal, acls, body, nodes, while_holding};
 use crate::state::shared::Shared;
 
 /// So many writes are sent together and can share an fsync, unless their paths and ACLs have more bytes than this.
@@ -32,10 +32,12 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
         return Err(SubtreeError::Reserved(root).into());
     }
     caller.check_change(nodes::serving(shared)?.tree(), &root, Perms::ADMIN)?;
-    let acl = acls::parse(shared, &request.body.read(shared.clients.frame_bytes_max).await?)?;
+    let text = body::receive(shared, &mut request, shared.clients.frame_bytes_max).await?;
     let own = OwnClient::new(shared, console, caller)?;
     let room = Limits::of(shared).reserve(shared, console).await;
     while_holding(room, shared, move |shared| {
+        let acl = acls::parse(shared, text.bytes())?;
+        drop(text);
         let survey = Survey::make(shared, &own.caller, &root, &acl)?;
         let compared = format!("{:x}", hash(&survey.replaced));
         if previewed.is_some_and(|previewed| previewed != compared) {

@@ -1,14 +1,13 @@
 //! Imports a file that `export` or a download has written.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use tokio::time::timeout;
 use zebu_client::subtree::import::{self, Lines};
 use zebu_client::subtree::{Node, Subtree};
 use zebu_http::{BodyError, Request};
 use zebu_tree::is_too_deep;
 
+use super::body::{self, Missed};
 use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::plans::{Writing, too_large};
@@ -16,25 +15,19 @@ use super::walk::Limits;
 use super::{Answer, Console, Refusal, nodes, while_holding};
 use crate::state::shared::Shared;
 
-/// How long a file may take to arrive. Other uploads wait meanwhile.
-const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(30);
-
 /// Handles `POST subtree`. The body is the file. Parameters: `path` for another root than the file's, and those of [`Writing`].
 pub(super) async fn upload(shared: &Arc<Shared>, console: &Console, caller: Caller, mut request: Request) -> Answer {
     let target = request.parameter("path").map(|_| nodes::path_of(&request));
     let target = target.transpose()?.map(str::to_owned);
     let writing = Writing::parse(&request)?;
     let (own, limits) = (OwnClient::new(shared, console, caller)?, Limits::of(shared));
-    // Nothing is known about the visitor's rights yet, so a slow file must not hold up the other work on subtrees.
-    let arriving = console.arriving_file.lock().await;
-    let file = match timeout(ARRIVAL_TIMEOUT, request.body.read(limits.bytes)).await {
-        Ok(Err(BodyError::TooLong(_))) => return Err(too_large("The file has", limits)),
-        arrived => arrived.unwrap_or(Err(BodyError::TooSlow))?,
+    let file = match body::receive(shared, &mut request, limits.bytes).await {
+        Err(Missed::Body(BodyError::TooLong(_))) => return Err(too_large("The file has", limits)),
+        arrived => arrived?,
     };
     let room = limits.reserve(shared, console).await;
-    drop(arriving);
     while_holding(room, shared, move |shared| {
-        let (nodes, warning) = read(&file, target.as_deref(), limits)?;
+        let (nodes, warning) = read(file.bytes(), target.as_deref(), limits)?;
         drop(file);
         writing.perform(shared, &own, Subtree::new(nodes), Vec::from_iter(warning), &|_| Ok(()))
     })

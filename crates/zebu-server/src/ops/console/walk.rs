@@ -47,7 +47,10 @@ impl Limits {
     pub(super) async fn reserve(self, shared: &Arc<Shared>, console: &Console) -> impl Send + 'static {
         // Only one visitor at a time queues with the long requests of clients.
         let turn = console.subtree_turn.clone().acquire_owned().await;
-        (turn, shared.clients.limits.watch_frames.reserve(self.room_bytes).await)
+        (
+            turn,
+            shared.clients.limits.rooms.long_frames.reserve(self.room_bytes).await,
+        )
     }
 }
 

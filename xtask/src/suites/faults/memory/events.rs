@@ -189,7 +189,7 @@ pub(super) fn delete_children(session: &mut Session, parent: &str) -> Result<()>
     }
 }
 
-fn until_at_most(site: &Site, metric: &str, most: u64) -> Result<()> {
+pub(super) fn until_at_most(site: &Site, metric: &str, most: u64) -> Result<()> {
     site.until(metric, || {
         let value = site.metric(metric)?;
         ensure!(value <= most, "{value}");

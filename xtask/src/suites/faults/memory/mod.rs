@@ -1,19 +1,23 @@
 //! `cargo xtask memory`: everything that a server can do, at its largest size, under a memory limit.
 //!
 //! The servers' share for data is 70 % full (`shapes`). The sweep then walks the product's tables (`tables`) of opcodes
-//! (`requests`) and of commands for operators (`operators`), and adds what happens without a request (`events`). After
-//! each entry:
+//! (`requests`) and of commands for operators (`operators`). It adds crowds at the console (`visitors`), and what happens
+//! without a request (`events`). After each entry:
 //!
 //! - no server has been larger than its limit;
 //! - every server has returned to about its earlier size;
 //! - a modest client of each server has kept its connection, unless the entry is meant to end it.
+//!
+//! The entries with crowds of slow clients (`neighbours`) measure times, and so are a walk of their own.
 
 mod events;
+mod neighbours;
 mod operators;
 mod requests;
 mod shapes;
 mod site;
 mod tables;
+mod visitors;
 
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -29,6 +33,7 @@ use self::site::Site;
 use crate::harness::context::{Context, Tally};
 use crate::harness::install::Need;
 use crate::harness::launch::{self, Suite};
+use crate::harness::surroundings::{self, Surroundings};
 
 /// Options of `cargo xtask memory`. Every combination of the lists is run.
 #[derive(Args, Clone, Debug)]
@@ -48,6 +53,12 @@ pub struct Options {
     /// Run only the entries whose names contain this text
     #[arg(long, default_value = "")]
     only: String,
+    /// Walk through the entries with a healthy client beside slow ones, instead of the others
+    #[arg(long)]
+    neighbours: bool,
+    /// Put a link with a round trip of 20 ms between clients and servers
+    #[arg(long)]
+    far: bool,
     /// Run only this many of the combinations, chosen at random [default: all]
     #[arg(long, value_name = "COUNT")]
     sample: Option<NonZeroUsize>,
@@ -106,14 +117,29 @@ impl Entry {
     }
 }
 
+impl Options {
+    const fn surroundings(&self) -> Surroundings {
+        if self.far {
+            Surroundings::Far
+        } else {
+            Surroundings::Plain
+        }
+    }
+}
+
 impl Suite for Options {
     const NAME: &str = "memory";
 
     fn needs(&self) -> Vec<Need> {
-        vec![Need::CCompiler]
+        self.surroundings().needs(&[Need::CCompiler])
+    }
+
+    fn is_isolated(&self) -> bool {
+        self.far
     }
 
     fn run(&self, context: &Context) -> Result<Tally> {
+        let _link = surroundings::Site::enter(context, self.surroundings())?;
         let shapes = match &self.shapes[..] {
             [] => Shape::value_variants(),
             chosen => chosen,
@@ -132,7 +158,13 @@ impl Suite for Options {
             }
         }
         Random::new(self.seed).thin_out(&mut settings, self.sample.map_or(usize::MAX, usize::from));
-        sweep(context, &settings, &self.only)
+        let mut entries = match self.neighbours {
+            true => neighbours::entries(),
+            false => largest_entries(context)?,
+        };
+        entries.retain(|entry| entry.name.contains(&self.only));
+        ensure!(!entries.is_empty(), "no entry has {:?} in its name", self.only);
+        sweep(context, &settings, &entries)
     }
 }
 
@@ -154,20 +186,23 @@ pub fn step(context: &Context) -> Result<Tally> {
         has_huge_pages: false,
         ..small
     };
-    sweep(context, &[small, ephemeral], "")
+    sweep(context, &[small, ephemeral], &largest_entries(context)?)
 }
 
-fn sweep(context: &Context, settings: &[Setting<'_>], only: &str) -> Result<Tally> {
-    site::compile_libraries(context)?;
+fn largest_entries(context: &Context) -> Result<Vec<Entry>> {
     let root = context.workspace().root();
     let mut entries = requests::entries(root)?;
     entries.extend(operators::entries(root)?);
+    entries.extend(visitors::entries());
     entries.extend(events::entries());
-    entries.retain(|entry| entry.name.contains(only));
-    ensure!(!entries.is_empty(), "no entry has {only:?} in its name");
+    Ok(entries)
+}
+
+fn sweep(context: &Context, settings: &[Setting<'_>], entries: &[Entry]) -> Result<Tally> {
+    site::compile_libraries(context)?;
     let run = |setting: &Setting<'_>| {
         launch::case(context, &setting.to_string(), |folder| {
-            walk(context, Site::start(context.workspace(), setting, folder)?, &entries)
+            walk(context, Site::start(context.workspace(), setting, folder)?, entries)
         })
     };
     Ok(settings.iter().map(run).sum())

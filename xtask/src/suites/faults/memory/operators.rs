@@ -58,7 +58,7 @@ fn word(site: &mut Site, name: &str) -> Result<()> {
     Ok(())
 }
 
-fn http(site: &Site, line: &str, body: &[u8]) -> Result<Response> {
+pub(super) fn http(site: &Site, line: &str, body: &[u8]) -> Result<Response> {
     Request::new(site.admin(), line).by_superuser().body(body).try_send()
 }
 
