@@ -247,6 +247,12 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[760_170_560]),
         // A removed server stays out if Java has made the remaining voters forget the id.
         ("swarm", &[780_005_601, 780_013_974, 780_056_545]),
+        // A leader that woke up after it was replaced answered an old handshake.
+        ("swarm", &[780_066_479]),
+        // The checks missed that an operator had moved a frozen leader, and that handshakes pile up at a blocked one.
+        ("swarm", &[780_115_308, 780_197_681]),
+        // The simulated operator took a half-refilled voter for one with data, and so did not accept the loss.
+        ("swarm", &[780_130_794]),
         // A Java leader that was cut off went on serving, because it counted a learner that was still joining.
         ("swarm", &[720_036_137]),
         // Voters that had served an empty tree backed the holder of the data in one election only.

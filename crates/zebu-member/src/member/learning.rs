@@ -468,7 +468,7 @@ impl<O: Outside> Member<O> {
             Some(AskedBy::Here) if learning.asked.has_asked_again(session) => {}
             Some(AskedBy::Here) => out
                 .host()
-                .read(|_, outputs| node.revalidated(session, reply, now, outputs)),
+                .read(|replica, outputs| node.revalidated(replica, session, reply, now, outputs)),
             Some(AskedBy::Observer(id)) => {
                 if reply == Revalidation::Expired {
                     node.session_is_unknown(session);

@@ -128,7 +128,7 @@ impl<O: Outside> Member<O> {
         if self.node.has_handshakes() {
             let (at, now) = (self.handshakes_confirmed_at(), out.host().now());
             out.host()
-                .read(|_, outputs| self.node.leadership_confirmed(at, now, outputs));
+                .read(|replica, outputs| self.node.leadership_confirmed(replica, at, now, outputs));
         }
     }
 

@@ -92,7 +92,7 @@ impl<C: Connection> Node<C> {
                     .handshakes
                     .insert(conn, request, timeout_ms, now.mono, Some(reply));
                 if !common.handshakes_await_quorum {
-                    self.revalidated(request.session, reply, now, outputs);
+                    self.revalidated(replica, request.session, reply, now, outputs);
                 }
             }
             Duty::Learning(learning) => {

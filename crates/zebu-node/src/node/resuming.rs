@@ -11,6 +11,7 @@ use zebu_proto::{Millis, SessionId, Zxid};
 use super::connect::refuse;
 use super::{Node, Now, PendingConnect};
 use crate::connection::{Close, ConnId, Connection, Outputs};
+use crate::read::Replica;
 use crate::session::SessionHandle;
 
 /// The leader's reply to a learner that asks whether a session exists.
@@ -139,7 +140,7 @@ impl<C: Connection> Node<C> {
     }
 
     /// Answers this leader's handshakes from before `at`. A quorum has received all that it had proposed by then.
-    pub fn leadership_confirmed(&mut self, at: Millis, now: Now, outputs: &mut impl Outputs<C>) {
+    pub fn leadership_confirmed(&mut self, replica: &Replica, at: Millis, now: Now, outputs: &mut impl Outputs<C>) {
         let waiting = self.common.clients.handshakes.waiting.iter();
         let due = waiting.filter(|(_, handshake)| handshake.asked_at < at && !handshake.awaits_end);
         let due: Vec<_> = due
@@ -151,12 +152,19 @@ impl<C: Connection> Node<C> {
             } else {
                 Revalidation::Expired
             };
-            self.revalidated(session, reply, now, outputs);
+            self.revalidated(replica, session, reply, now, outputs);
         }
     }
 
     /// Answers a handshake with the leader's reply.
-    pub fn revalidated(&mut self, session: SessionId, reply: Revalidation, now: Now, outputs: &mut impl Outputs<C>) {
+    pub fn revalidated(
+        &mut self,
+        replica: &Replica,
+        session: SessionId,
+        reply: Revalidation,
+        now: Now,
+        outputs: &mut impl Outputs<C>,
+    ) {
         let clients = &mut self.common.clients;
         // Ignore the reply if the client has since disconnected or moved to an observer.
         let Some(waiting) = clients.handshakes.remove(session) else {
@@ -180,6 +188,10 @@ impl<C: Connection> Node<C> {
             };
         };
         handle.confirm_activity(waiting.asked_at);
+        // The lease can lapse while a handshake waits, as on a leader that was frozen and has been replaced.
+        if !replica.leases().cover(&handle, now.mono) {
+            return outputs.close(&waiting.conn, Close::Now);
+        }
         let resumption = match reply {
             Revalidation::Resumed(resumption) => Some(Resumption {
                 // The session may have moved again while the reply has waited for a quorum.

@@ -158,6 +158,7 @@ fn learners_stop_serving_an_expired_session_whatever_the_next_leader_says() {
     let again = learner.conn();
     learner.connect(&again, &resume_request(owner.session()));
     learner.node.revalidated(
+        &learner.replica,
         owner.session(),
         crate::Revalidation::Valid,
         learner.now,

@@ -76,7 +76,7 @@ impl Members {
                     let reply = resumption.map_or(crate::Revalidation::Expired, |_| crate::Revalidation::Valid);
                     learner
                         .node
-                        .revalidated(session, reply, learner.now, &mut learner.outputs);
+                        .revalidated(&learner.replica, session, reply, learner.now, &mut learner.outputs);
                 }
                 other => panic!("a node does not send {other:?}"),
             }

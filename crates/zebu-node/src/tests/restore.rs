@@ -159,9 +159,13 @@ fn learner_refuses_writes_if_the_next_leader_ignores_the_marker() {
     learner.node.begin_learning(&learner.replica, Epoch(2), learner.now);
     let client = learner.conn();
     learner.connect(&client, &resume_request(session));
-    learner
-        .node
-        .revalidated(session, crate::Revalidation::Valid, learner.now, &mut learner.outputs);
+    learner.node.revalidated(
+        &learner.replica,
+        session,
+        crate::Revalidation::Valid,
+        learner.now,
+        &mut learner.outputs,
+    );
     let got = learner.run(&client, &[create(1, "/a", CreateMode::Persistent)]);
     assert_eq!(replies(&got), [(1, ErrorCode::NotReadOnly.code())]);
 }

@@ -203,9 +203,10 @@ impl World {
                 .map(|server| readable(&server.disk)),
         );
         let is_intact = |index: usize| !self.servers[index].private.has_damage;
-        let has_intact_data = |sid| {
-            (0..ends.len()).any(|index| self.servers[index].sid == sid && is_intact(index) && ends[index] > Zxid::ZERO)
-        };
+        let is_refilling = |index: usize| files_of(&self.servers[index].disk).contains_key("zebu.refilling");
+        let has_data = |index: usize| ends[index] > Zxid::ZERO && !is_refilling(index);
+        let has_intact_data =
+            |sid| (0..ends.len()).any(|index| self.servers[index].sid == sid && is_intact(index) && has_data(index));
         let longest = (0..ends.len()).max_by_key(|index| (ends[*index], is_intact(*index)));
         match longest {
             Some(index) if !is_intact(index) && !self.newest_config().contains_quorum_where(has_intact_data) => {

@@ -42,6 +42,9 @@ impl World {
             answer = member.move_leader(to, now);
             Ok(())
         })?;
+        if answer.is_ok() {
+            self.note_resignation(index);
+        }
         Ok(answer)
     }
 

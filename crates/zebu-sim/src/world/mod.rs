@@ -206,6 +206,8 @@ pub(crate) struct World {
     /// The end of the last stall that the swarm has injected.
     stalls_end: u64,
     has_flapping_link: bool,
+    /// The handshakes for which leaders have taken a zxid after the end of their counter.
+    late_handshakes: u32,
     /// Number of calls into members so far.
     acts: u64,
     checker: Checker,
@@ -283,6 +285,7 @@ impl World {
             evictions: evictions::Evictions::default(),
             stalls_end: 0,
             has_flapping_link: false,
+            late_handshakes: 0,
             acts: 0,
             checker: Checker::default(),
             is_checked: true,

@@ -3,7 +3,7 @@
 use zebu_member::Member;
 use zebu_node::{LearnerKey, NodeRole, Now, SessionRequest, Stopped};
 use zebu_proto::quorum::PacketType;
-use zebu_proto::{Id, Millis, OpCode, SessionId, WallMillis, Xid};
+use zebu_proto::{ErrorCode, Id, Millis, OpCode, SessionId, WallMillis, Xid};
 use zebu_zab::{Leader, LogRead, OwnHistory, Proposal};
 
 use super::*;
@@ -15,8 +15,6 @@ pub(super) const SESSION_MS_MAX: i32 = 600_000;
 /// Number of transactions by which a leader may exceed the simulated zxid counter limit. Some slack is needed because
 /// the leader's own clients can still submit writes during the leadership handover.
 const COUNTER_SLACK: u32 = 40;
-/// The same in the swarm. Handshakes pile up there while a leader is blocked, and each takes a zxid to record its move.
-const SWARM_COUNTER_SLACK: u32 = 200;
 /// Maximum number of consecutive times that a server may run and then ask to run again immediately. A server that
 /// exceeds this limit is in a busy loop.
 const RESTLESS_TURNS_MAX: u32 = 50;
@@ -401,10 +399,15 @@ impl World {
     }
 
     fn check_proposals(&mut self, sid: Sid, proposals: Vec<Proposal>) -> Result<(), String> {
-        let slack = self.plan.mix.map_or(COUNTER_SLACK, |_| SWARM_COUNTER_SLACK);
-        let end = self.plan.counter_end.map(|end| end + slack);
         for Proposal { zxid, txn } in proposals {
-            if end.is_some_and(|end| zxid.counter() > end) {
+            let beyond = self
+                .plan
+                .counter_end
+                .map_or(0, |end| zxid.counter().saturating_sub(end));
+            // Any number of handshakes can pile up while a leader is blocked, and each takes a zxid to create its session or
+            // to record its move. A real counter has 16 million to spare.
+            self.late_handshakes += u32::from(beyond > 0 && is_of_handshake(&txn));
+            if beyond > COUNTER_SLACK + self.late_handshakes {
                 return Err(format!("{zxid} is beyond the end of the counter"));
             }
             self.checker.proposed(zxid, txn, sid)?;
@@ -555,4 +558,12 @@ impl World {
         self.turn(side)?;
         Ok(true)
     }
+}
+
+/// Returns whether a transaction creates a session, or records a move.
+fn is_of_handshake(txn: &[u8]) -> bool {
+    /// The type is the last field of the header.
+    const TYPE_AT: usize = 28;
+    txn[TYPE_AT..].starts_with(&OpCode::CreateSession.code().to_be_bytes())
+        || txn.ends_with(&ErrorCode::SessionMoved.code().to_be_bytes())
 }
