@@ -173,7 +173,7 @@ impl Pool {
         let standing = match wish.pace {
             Some(pace) => Standing::Known(pace),
             None if wish.can_be_probed => Standing::Unprobed,
-            None => Standing::Newcomer(self.crowds.join(wish.arrived, id)),
+            None => Standing::Newcomer(self.crowds.join(&wish, id)),
         };
         let waiter = Waiter {
             wish,
@@ -199,7 +199,7 @@ impl Pool {
             return;
         };
         if arrived_bytes >= waiter.wish.bytes.min(PROBE_BYTES) {
-            waiter.standing = Standing::Newcomer(self.crowds.join(waiter.wish.arrived, id));
+            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
         } else if now.since(waiter.since) >= PROBE_MS {
             waiter.standing = Standing::Known(Pace::STILL);
         }
@@ -210,7 +210,7 @@ impl Pool {
         let (id, overtakes) = self.next_to_serve(others, now)?;
         let mut waiter = self.waiters.remove(&id)?;
         if waiter.standing == Standing::Unprobed {
-            waiter.standing = Standing::Newcomer(self.crowds.join(waiter.wish.arrived, id));
+            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
         }
         let mut holder = Holder::new(waiter.wish.bytes, waiter.wish.moved, now);
         if let Standing::Newcomer(crowd) = waiter.standing {
@@ -243,7 +243,7 @@ impl Pool {
             self.end_hold(id, Verdict::None);
             waiter.wish.bytes = bytes;
             if let Standing::Newcomer(_) = waiter.standing {
-                waiter.standing = Standing::Newcomer(self.crowds.join(waiter.wish.arrived, id));
+                waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
             }
             self.enqueue(id, waiter, now);
             return false;
@@ -263,10 +263,10 @@ impl Pool {
         }
         let holder = self.holders.get(&id)?;
         let shown = holder.shown_pace(moved, now);
-        let verdict = match (holder.lingers(now), shown) {
-            (true, _) => Verdict::Slow,
-            (false, Some(_)) => Verdict::Quick,
-            (false, None) => Verdict::None,
+        let verdict = if holder.lingers(now) {
+            Verdict::Slow
+        } else {
+            Verdict::Quick
         };
         self.end_hold(id, verdict);
         shown

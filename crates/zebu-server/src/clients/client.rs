@@ -465,7 +465,9 @@ impl Incoming {
             self.room = None;
         }
         self.conn.buffered.store(buffered as usize, Ordering::Relaxed);
-        self.conn.record.note_wait(used > 0, false, || self.shared.clock.mono());
+        if used > 0 || buffered == 0 {
+            self.conn.record.end_wait();
+        }
         let flow = self.settle_blocks((used, flow));
         if flow == Flow::Read && self.kept.len() >= PARTIAL_BYTES_MIN && self.room.is_none() {
             let (bytes, rooms) = (frame_bytes(&self.kept), &self.shared.clients.limits.rooms);
@@ -501,9 +503,9 @@ impl Incoming {
         let awaits_room = self.awaits_room();
         let is_unread = flow != Flow::Read || awaits_room;
         self.conn.is_unread.store(is_unread, Ordering::Relaxed);
-        self.conn
-            .record
-            .note_wait(false, is_unread, || self.shared.clock.mono());
+        if is_unread && self.conn.record.waiting_since().is_none() {
+            self.conn.record.begin_wait(self.shared.clock.mono());
+        }
         let reserved: usize = self.rooms().map(|room| room.bytes).sum();
         (self.conn.missing).store(reserved.saturating_sub(self.buffered_bytes()), Ordering::Relaxed);
         (self.conn.awaits_room).store(awaits_room || self.requests.waits_for_room(), Ordering::Relaxed);

@@ -51,10 +51,12 @@ impl Record {
         self.waiting_since.load(Ordering::Relaxed).checked_sub(1).map(Millis)
     }
 
-    /// Notes whether a request has just been handled, and whether the next one is held up.
-    pub(crate) fn note_wait(&self, has_moved: bool, waits: bool, now: impl FnOnce() -> Millis) {
-        let since = self.waiting_since().filter(|_| !has_moved).or_else(|| waits.then(now));
-        (self.waiting_since).store(since.map_or(0, |since| since.0 + 1), Ordering::Relaxed);
+    pub(crate) fn begin_wait(&self, now: Millis) {
+        self.waiting_since.store(now.0 + 1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn end_wait(&self) {
+        self.waiting_since.store(0, Ordering::Relaxed);
     }
 }
 

@@ -1,23 +1,27 @@
 //! Judges newcomers by the company in which they arrive.
 //!
 //! Only a transfer shows how fast a client is, and room that is given can be taken back only by closing the client. So a
-//! thousand newcomers cannot all be tried. Those that arrive together are taken to be alike, and are tried one at a time
-//! for as long as most prove quick. The others wait in the order of arrival.
+//! thousand newcomers cannot all be tried. Those that arrive together with wishes of a similar size are taken to be
+//! alike, and are tried one at a time for as long as most prove quick. The others wait in the order of arrival.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use core::cmp::Reverse;
 
 use zebu_proto::Millis;
 
-use super::TicketId;
+use super::{TicketId, Wish};
 
 /// A newcomer that arrives this long after the last one begins a new crowd.
 const GAP_MS: u64 = 500;
 /// A request may wait this long in one pool before it reaches the next, and must find its crowd there.
 const KEPT_MS: u64 = 60_000;
 
-/// The time of a crowd's first arrival.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct CrowdId(Millis);
+pub(super) struct CrowdId {
+    /// The power of four that the wishes have.
+    size: u32,
+    first_arrival: Millis,
+}
 
 /// What a newcomer has shown with its room.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,12 +61,12 @@ impl Crowd {
 
 impl Crowds {
     /// Adds a waiter to the crowd with which its request has arrived.
-    pub(super) fn join(&mut self, arrived: Millis, ticket: TicketId) -> CrowdId {
-        let mut nearest = self.0.range(..=CrowdId(arrived.plus(GAP_MS))).rev();
-        let found = nearest
-            .next()
-            .filter(|(_, crowd)| arrived.since(crowd.last_arrival) < GAP_MS);
-        let id = found.map_or(CrowdId(arrived), |(id, _)| *id);
+    pub(super) fn join(&mut self, wish: &Wish, ticket: TicketId) -> CrowdId {
+        let (size, arrived) = (wish.bytes.max(1).ilog(4), wish.arrived);
+        let at = |first_arrival| CrowdId { size, first_arrival };
+        let nearest = self.0.range(at(Millis(0))..=at(arrived.plus(GAP_MS))).next_back();
+        let found = nearest.filter(|(_, crowd)| arrived.since(crowd.last_arrival) < GAP_MS);
+        let id = found.map_or(at(arrived), |(id, _)| *id);
         let crowd = self.0.entry(id).or_insert_with(|| Crowd {
             last_arrival: arrived,
             seen: None,
@@ -94,6 +98,7 @@ impl Crowds {
         const BALANCE_MAX: i64 = 4;
         let crowd = self.get(id);
         crowd.on_trial -= 1;
+        crowd.has_had_last_chance &= verdict != Verdict::Quick;
         crowd.balance = match verdict {
             Verdict::Quick => (crowd.balance + 1).clamp(0, BALANCE_MAX),
             Verdict::Slow => crowd.balance - 1,
@@ -101,14 +106,16 @@ impl Crowds {
         };
     }
 
-    /// Returns the newcomer that may overtake, from the latest crowd that has one.
+    /// Returns the newcomer to try next: of a promising crowd if there is one, and then the smallest and latest.
     pub(super) fn next_to_try(&self, now: Millis) -> Option<TicketId> {
-        self.0.values().rev().find_map(|crowd| crowd.next_to_try(now))
+        let rank =
+            |(id, crowd): (&CrowdId, &Crowd)| Some((crowd.balance >= 0, Reverse(id.size), crowd.next_to_try(now)?));
+        self.0.iter().filter_map(rank).max().map(|(.., ticket)| ticket)
     }
 
     /// Returns the newcomer that has arrived last.
     pub(super) fn latest(&self) -> Option<TicketId> {
-        self.0.values().rev().find_map(|crowd| crowd.waiting.last().copied())
+        self.0.values().filter_map(|crowd| crowd.waiting.last().copied()).max()
     }
 
     pub(super) fn is_quick(&self, id: CrowdId) -> bool {

@@ -22,7 +22,9 @@ impl Pace {
     /// The pace of a client that stands still.
     pub const STILL: Self = Self(0);
 
-    fn of(bytes: u64, ms: u64) -> Self {
+    /// Returns the pace of so many bytes in this time.
+    #[must_use]
+    pub fn of(bytes: u64, ms: u64) -> Self {
         Self(u32::try_from(bytes.saturating_mul(1000) / ms.max(1)).unwrap_or(u32::MAX))
     }
 

@@ -230,6 +230,19 @@ fn known_client_is_served_in_time_while_slow_ones_keep_arriving() {
 }
 
 #[test]
+fn clients_with_short_transfers_are_not_taken_for_the_slow_ones_between_which_they_arrive() {
+    for [capacity, bytes] in [[8 * MIB, MIB], [11 * MIB, 6 * MIB]] {
+        let poller = Client {
+            transfers: 20,
+            rest_ms: 500,
+            ..Client::new(44_000, FAST, 0)
+        };
+        let clients = crowd(100, 500, Client::new(bytes, 100_000, 0)).chain(crowd(5, 100, poller));
+        assert_served(&mut Model::new(capacity, clients), 100, (capacity, bytes));
+    }
+}
+
+#[test]
 fn healthy_client_is_served_in_time_after_a_fast_crowd_has_frozen() {
     for [capacity, bytes] in SIZES {
         let frozen = Client {
@@ -333,7 +346,11 @@ fn sender_that_trickles_is_known_as_slow_before_it_gets_room() {
 #[test]
 fn reply_that_outgrows_the_pool_waits_again_in_its_place() {
     let (mut pool, now) = (Pool::new(12 * MIB), Millis(0));
-    let [growing, later] = [MIB, 7 * MIB].map(|bytes| pool.ask(Wish::new(bytes, now), now));
+    let [growing, later] = [MIB, 7 * MIB].map(|bytes| {
+        let mut wish = Wish::new(bytes, now);
+        wish.pace = Some(Pace::STILL);
+        pool.ask(wish, now)
+    });
     let others = 4 * MIB;
     assert_eq!(
         [pool.grant(others, now), pool.grant(others, now)],

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use zebu_http::{BodyError, Request, header};
-use zebu_node::Advance;
+use zebu_node::{Advance, Pace, Wish};
 
 use super::Refusal;
 use crate::connection::limits::PARTIAL_BYTES_MIN;
@@ -18,11 +18,14 @@ const LOG_TARGET: &str = "zebu_server::console";
 
 /// How long a body may wait for room, and how long it may then take to arrive.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// So much is read without room. If that takes longer than this time, the visitor's pace is known, and is low.
+const HEAD_BYTES: usize = 48 << 10;
+const HEAD_MS: u64 = 250;
 
 /// A body that has arrived. It keeps its room until it is dropped.
 pub(super) struct Body {
     bytes: Vec<u8>,
-    room: Option<Ticket>,
+    _room: Option<Ticket>,
 }
 
 impl Body {
@@ -31,7 +34,7 @@ impl Body {
     }
 
     pub(super) const fn is_large(&self) -> bool {
-        self.room.is_some()
+        self.bytes.len() > PARTIAL_BYTES_MIN
     }
 }
 
@@ -90,10 +93,10 @@ impl Party for Arc<Upload> {
 
 /// Reads a body of at most `bytes_max`. A small one never waits for other visitors.
 pub(super) async fn receive(shared: &Shared, request: &mut Request, bytes_max: usize) -> Result<Body, Missed> {
-    let mut bytes = Vec::new();
-    while bytes.len() <= PARTIAL_BYTES_MIN {
+    let (mut bytes, began) = (Vec::new(), shared.clock.mono());
+    while bytes.len() <= HEAD_BYTES {
         if !read_more(request, &mut bytes, bytes_max).await? {
-            return Ok(Body { bytes, room: None });
+            return Ok(Body { bytes, _room: None });
         }
     }
     let length = request.headers.get(header::CONTENT_LENGTH);
@@ -103,7 +106,8 @@ pub(super) async fn receive(shared: &Shared, request: &mut Request, bytes_max: u
         ..Upload::default()
     });
     let (rooms, now) = (&shared.clients.limits.rooms, shared.clock.mono());
-    let wish = zebu_node::Wish::new(upload.expected, now);
+    let (mut wish, head_ms) = (Wish::new(upload.expected, now), now.since(began));
+    wish.pace = (head_ms > HEAD_MS).then(|| Pace::of(bytes.len() as u64, head_ms));
     let room = rooms.bodies.ask(upload.clone(), wish, 0);
     if !room.is_granted() {
         timeout(PATIENCE, upload.granted.notified())
@@ -126,8 +130,10 @@ pub(super) async fn receive(shared: &Shared, request: &mut Request, bytes_max: u
         }
     }
     upload.is_whole.store(true, Ordering::Relaxed);
-    let room = Some(room);
-    Ok(Body { bytes, room })
+    Ok(Body {
+        bytes,
+        _room: Some(room),
+    })
 }
 
 /// Appends the next part of the body. Returns `false` at its end.

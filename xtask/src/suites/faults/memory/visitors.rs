@@ -50,10 +50,14 @@ fn densest_acl() -> Vec<u8> {
 
 fn largest_file(site: &Site) -> Result<Vec<u8>> {
     let bytes = http(site, "GET /console/data/status", &[])?.json()["subtreeLimits"]["bytes"].as_u64();
-    let data = "x".repeat(LONGEST.min(usize::try_from(bytes.unwrap_or_default())?) - 200);
-    let node =
-        json!({ "path": VISITED, "data": data, "acl": [{ "scheme": "world", "id": "anyone", "perms": "cdrwa" }] });
-    Ok(format!("{{\"zebuExport\":2}}\n{node}\n{{\"end\":true}}\n").into())
+    let (data, acl) = (
+        "x".repeat(10_000),
+        json!([{ "scheme": "world", "id": "anyone", "perms": "cdrwa" }]),
+    );
+    let children = (1..bytes.unwrap_or_default() / 10_200).map(|number| format!("{VISITED}/{number}"));
+    let paths = [VISITED.to_owned()].into_iter().chain(children);
+    let lines = String::from_iter(paths.map(|path| format!("{}\n", json!({ "path": path, "data": data, "acl": acl }))));
+    Ok(format!("{{\"zebuExport\":2}}\n{lines}{{\"end\":true}}\n").into())
 }
 
 fn visit(site: &Site, route: &str, body: &[u8]) -> Result<()> {
@@ -77,7 +81,7 @@ fn visit(site: &Site, route: &str, body: &[u8]) -> Result<()> {
             socket,
             "{line} HTTP/1.1\r\nhost: localhost\r\nauthorization: {login}\r\ncontent-length: {length}\r\n\r\n"
         )?;
-        socket.write_all(&body[..20_000])?;
+        socket.write_all(&body[..60_000])?;
         Ok(socket)
     })?;
     http(
