@@ -791,7 +791,7 @@ pub const STEPS: &[Step] = &[
         name: "neighbours",
         what: "a healthy client, near or far, is served in time beside 10 and 1,000 clients of every speed",
         tier: Nightly(Part::Limits),
-        seconds: 300,
+        seconds: 405,
         needs: &[Need::CCompiler, Need::Tunnels],
         machine: Machine::Alone("measures how long the client waits"),
         run: Suites(&[

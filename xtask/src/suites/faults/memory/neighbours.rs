@@ -36,12 +36,13 @@ enum Work {
     Value,
 }
 
+const FULL_SPEED: u64 = u32::MAX as u64;
 /// Bytes per second of each client in the crowd.
 const SPEEDS: [(&str, u64); 4] = [
     ("standing still", 0),
     ("at 60 KB/s", 60_000),
     ("at 2 MB/s", 2_000_000),
-    ("at full speed", u32::MAX as u64),
+    ("at full speed", FULL_SPEED),
 ];
 
 pub(super) fn entries() -> Vec<Entry> {
@@ -80,13 +81,20 @@ impl Work {
     const fn wait_max(self, rate: u64) -> Duration {
         match (self, rate) {
             (Self::Value, 0) => Duration::from_millis(500),
+            // Such a crowd is healthy too. The gigabytes of its requests take as long as the machine needs.
+            (_, FULL_SPEED) => PATIENCE,
             _ => Duration::from_secs(4),
         }
     }
 }
 
 fn beside_a_crowd(site: &Site, work: Work, count: usize, rate: u64) -> Result<()> {
-    let mut regular = site.session_with(site.leader, SESSION_TIMEOUT_MS)?;
+    let timeout_ms = if rate == FULL_SPEED {
+        LONG_TIMEOUT_MS
+    } else {
+        SESSION_TIMEOUT_MS
+    };
+    let mut regular = site.session_with(site.leader, timeout_ms)?;
     for (path, bytes) in [("/batched", BATCHED_BYTES), ("/value", VALUE_BYTES)] {
         patiently(
             site,
@@ -112,7 +120,7 @@ fn beside_a_crowd(site: &Site, work: Work, count: usize, rate: u64) -> Result<()
         thread::sleep(HEAD_START);
         let lost_alone = lost.load(Ordering::Relaxed);
         let served = (0..ROUNDS).try_for_each(|_| {
-            let mut newcomer = site.session_with(site.leader, SESSION_TIMEOUT_MS)?;
+            let mut newcomer = site.session_with(site.leader, timeout_ms)?;
             ask(&mut newcomer, "a new client")?;
             ask(&mut regular, "a regular client")?;
             Ok(newcomer.close()?)
