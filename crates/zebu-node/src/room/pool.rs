@@ -4,7 +4,7 @@
 //! starves, and slow clients leave the last third free, the *lane*. Two kinds of waiters *overtake*, and use the lane:
 //!
 //! - a client that has shown that it is faster than the holders;
-//! - a *newcomer*, whose pace is unknown. Newcomers that arrive together are tried one at a time: see [`crowds`].
+//! - a *newcomer*, whose pace is unknown. Newcomers that arrive together are judged together: see [`crowds`].
 //!
 //! If an overtaker does not fit, the pool names much slower holders to be closed, the youngest first: see [`closing`].
 
@@ -342,6 +342,14 @@ impl Pool {
     /// Returns how many bytes must be freed before `bytes` more stay within `bound`. Any demand fits into a pool that is
     /// almost empty, or a huge one could never be served.
     fn lacks(&self, bytes: usize, bound: usize, others: usize) -> usize {
+        // The last bytes stay free for small wishes, unless that would cost a large part of the pool.
+        let last = self.capacity / 32;
+        let is_medium = (last..self.capacity / 4).contains(&bytes);
+        let bound = if is_medium {
+            bound.min(self.capacity - last)
+        } else {
+            bound
+        };
         let used = self.reserved + others;
         let until_empty = self.reserved.max(used.saturating_sub(self.capacity / 6));
         used.saturating_add(bytes).saturating_sub(bound).min(until_empty)

@@ -18,7 +18,8 @@ use zebu_proto::Millis;
 
 use self::replaced::Replaced;
 use crate::connection::conn::{Conn, Progress};
-use crate::connection::transfer::{Direction, Transfer};
+use crate::connection::record::Direction;
+use crate::connection::transfer::Transfer;
 use crate::ops::console::Console;
 use crate::ops::culprits;
 use crate::state::shared::{ServerRole, Shared};

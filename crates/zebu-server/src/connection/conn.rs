@@ -20,8 +20,8 @@ use crate::connection::accepted::Secured;
 use crate::connection::arrivals::Arrivals;
 use crate::connection::limits::{LargeShare, Limits, PROGRESS_BYTES_MIN};
 use crate::connection::outbox::{Flushed, Outbox};
+use crate::connection::record::{Direction, Record};
 use crate::connection::sasl::ControlLogin;
-use crate::connection::transfer::{Direction, Record};
 use crate::connection::window::Window;
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.

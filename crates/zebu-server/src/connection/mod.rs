@@ -10,6 +10,7 @@ pub(crate) mod denials;
 pub(crate) mod dialect;
 pub(crate) mod limits;
 pub(crate) mod outbox;
+pub(crate) mod record;
 pub(crate) mod room;
 pub(crate) mod sasl;
 pub(crate) mod send_queue;

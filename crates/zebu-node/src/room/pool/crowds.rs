@@ -2,7 +2,7 @@
 //!
 //! Only a transfer shows how fast a client is, and room that is given can be taken back only by closing the client. So a
 //! thousand newcomers cannot all be tried. Those that arrive together with wishes of a similar size are taken to be
-//! alike, and are tried one at a time for as long as most prove quick. The others wait in the order of arrival.
+//! alike, and are tried a few at a time for as long as most prove quick. The others wait in the order of arrival.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::cmp::Reverse;
@@ -40,7 +40,8 @@ struct Crowd {
     /// When the crowd last had a member at a review.
     seen: Option<Millis>,
     waiting: BTreeSet<TicketId>,
-    on_trial: usize,
+    /// The members that have room, and have not shown yet what they are like.
+    on_trial: i64,
     /// The number of quick members, less that of slow ones.
     balance: i64,
     /// Whether the last arrival has been tried in spite of the balance.
@@ -52,9 +53,9 @@ impl Crowd {
         // A healthy client may have come right behind slow ones.
         let has_last_chance = !self.has_had_last_chance && now.since(self.last_arrival) >= GAP_MS;
         match (self.on_trial, self.balance) {
-            (1.., _) => None,
-            (0, 0..) => self.waiting.first().copied(),
-            (0, _) => self.waiting.last().copied().filter(|_| has_last_chance),
+            (on_trial, balance) if on_trial <= balance => self.waiting.first().copied(),
+            (0, _) if has_last_chance => self.waiting.last().copied(),
+            _ => None,
         }
     }
 }

@@ -5,8 +5,9 @@ use zebu_node::{Mark, Reader, Replica};
 use super::Turn;
 use crate::connection::limits::UNSENT_BYTES_COUNTED_MIN;
 use crate::connection::outbox::Queue;
+use crate::connection::record::Direction;
 use crate::connection::room::Ticket;
-use crate::connection::transfer::{Direction, Transfer};
+use crate::connection::transfer::Transfer;
 
 impl Turn<'_> {
     /// Returns whether the reply that was appended after `mark` may stay, and otherwise takes it back. It has `bytes` in

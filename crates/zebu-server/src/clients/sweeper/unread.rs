@@ -11,7 +11,7 @@ use std::time::Duration;
 use zebu_node::{Close, MemoryShares};
 
 use crate::connection::conn::Conn;
-use crate::connection::transfer::Direction;
+use crate::connection::record::Direction;
 use crate::state::shared::Shared;
 use crate::state::thread::PanicGuard;
 
