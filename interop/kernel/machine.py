@@ -62,6 +62,8 @@ class Image:
         for name, program in ("busybox", "/bin/busybox"), ("zebu", str(zebu)), ("tc", "/usr/sbin/tc"):
             shutil.copy(program, root / "bin" / name)
         shell("cp -L --parents $(ldd root/bin/zebu root/bin/tc | grep -o '[[:space:]]/[^ ]*' | sort -u) root", folder)
+        # Only the loader's cache knows the folder of a compiler that is not Debian's.
+        shell("cp --parents /etc/ld.so.cache root", folder)
         needed = shell(f"/sbin/modprobe -d . -S {version} --show-depends -a {MODULES}", package).splitlines()
         modules = dict.fromkeys(package / line.split()[1] for line in needed if line.startswith("insmod"))
         names = [Path(shutil.copy(module, root / "modules")).name for module in modules]
