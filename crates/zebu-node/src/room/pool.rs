@@ -261,7 +261,8 @@ impl Pool {
         if let Some(Standing::Newcomer(crowd)) = self.waiters.remove(&id).map(|waiter| waiter.standing) {
             self.crowds.leave(crowd, id);
         }
-        let holder = self.holders.get(&id)?;
+        let holder = self.holders.get_mut(&id)?;
+        holder.catch_up(now);
         let shown = holder.shown_pace(moved, now);
         let verdict = if holder.lingers(now) {
             Verdict::Slow

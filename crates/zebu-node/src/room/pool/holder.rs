@@ -11,6 +11,8 @@ pub(super) const GRACE_MS: u64 = 3000;
 const EXCUSED_MS_MAX: u64 = 30_000;
 /// A holder that keeps its room for this time counts as slow.
 const LINGER_MS: u64 = 1000;
+/// If a holder has not been looked at for this long, the server itself has stood still.
+const UNSEEN_MS_MAX: u64 = 1500;
 /// A quick transfer of fewer bytes shows nothing, because the sockets' buffers can take it whole.
 pub(super) const TELLING_BYTES_MIN: u64 = 192 << 10;
 
@@ -67,6 +69,7 @@ pub(super) struct Holder {
     /// The last value of [`Advance::moved`], and when it was first seen.
     moved: u64,
     moved_at: Millis,
+    seen_at: Millis,
     excused_ms: u64,
     /// The pace before the server held the holder up.
     shown: Option<Pace>,
@@ -91,6 +94,7 @@ impl Holder {
             moved_before: moved,
             moved,
             moved_at: now,
+            seen_at: now,
             excused_ms: 0,
             shown: None,
             asked: None,
@@ -105,7 +109,16 @@ impl Holder {
         self.excused_ms = ms.min(EXCUSED_MS_MAX);
     }
 
+    /// Takes a pause of the server out of the measurement.
+    pub(super) fn catch_up(&mut self, now: Millis) {
+        let unseen_ms = now.since(core::mem::replace(&mut self.seen_at, now));
+        if unseen_ms > UNSEEN_MS_MAX {
+            (self.since, self.moved_at) = (self.since.plus(unseen_ms), self.moved_at.plus(unseen_ms));
+        }
+    }
+
     pub(super) fn observe(&mut self, advance: Advance, now: Millis) {
+        self.catch_up(now);
         self.bytes = self.reserved + advance.filled;
         (self.left, self.is_held_up) = (advance.left, advance.is_held_up);
         if advance.moved > self.moved || self.is_held_up {

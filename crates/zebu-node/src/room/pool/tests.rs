@@ -384,3 +384,13 @@ fn holder_is_not_closed_while_the_server_holds_it_up_or_its_tcp_backs_off() {
     assert_eq!(closed_at(Pool::patient(MIB), false), Some(13));
     assert_eq!(closed_at(Pool::new(MIB), true), None);
 }
+
+#[test]
+fn pause_of_the_server_closes_nobody() {
+    let mut model = Model::new(8 * MIB, crowd(100, 0, healthy(MIB, 0, false)));
+    model.ask();
+    model.now = model.now.plus(10_000);
+    model.review();
+    model.run(0, 100_000);
+    assert_eq!(model.closures(), 0);
+}
