@@ -20,7 +20,7 @@ use core::cmp::Reverse;
 
 use zebu_proto::Millis;
 
-use self::crowds::{CrowdId, Crowds, Verdict};
+use self::crowds::{CrowdId, Crowds, Start, Verdict};
 pub use self::holder::{Advance, Pace};
 use self::holder::{GRACE_MS, Holder, TELLING_BYTES_MIN};
 
@@ -36,6 +36,8 @@ const STALE_MS: u64 = 2000;
 /// A healthy client has sent this much of its request by this time. No socket buffer is smaller.
 const PROBE_BYTES: usize = 48 << 10;
 const PROBE_MS: u64 = 250;
+/// A sender that passes the probe at a lower pace is either far away, or only a little faster than the slow ones.
+const BRISK_PACE_MIN: Pace = Pace(600_000);
 
 /// Names one demand from [`Pool::ask`] until [`Pool::leave`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -173,7 +175,7 @@ impl Pool {
         let standing = match wish.pace {
             Some(pace) => Standing::Known(pace),
             None if wish.can_be_probed => Standing::Unprobed,
-            None => Standing::Newcomer(self.crowds.join(&wish, id)),
+            None => Standing::Newcomer(self.crowds.join(&wish, Start::Brisk, id)),
         };
         let waiter = Waiter {
             wish,
@@ -198,9 +200,14 @@ impl Pool {
         let Some(waiter) = self.waiters.get_mut(&id).filter(is_unprobed) else {
             return;
         };
+        let probe_ms = now.since(waiter.since);
         if arrived_bytes >= waiter.wish.bytes.min(PROBE_BYTES) {
-            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
-        } else if now.since(waiter.since) >= PROBE_MS {
+            let start = match Pace::of(arrived_bytes as u64, probe_ms) >= BRISK_PACE_MIN {
+                true => Start::Brisk,
+                false => Start::Sluggish,
+            };
+            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, start, id));
+        } else if probe_ms >= PROBE_MS {
             waiter.standing = Standing::Known(Pace::STILL);
         }
     }
@@ -210,7 +217,7 @@ impl Pool {
         let (id, overtakes) = self.next_to_serve(others, now)?;
         let mut waiter = self.waiters.remove(&id)?;
         if waiter.standing == Standing::Unprobed {
-            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
+            waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, Start::Brisk, id));
         }
         let mut holder = Holder::new(waiter.wish.bytes, waiter.wish.moved, now);
         if let Standing::Newcomer(crowd) = waiter.standing {
@@ -243,7 +250,7 @@ impl Pool {
             self.end_hold(id, Verdict::None);
             waiter.wish.bytes = bytes;
             if let Standing::Newcomer(_) = waiter.standing {
-                waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, id));
+                waiter.standing = Standing::Newcomer(self.crowds.join(&waiter.wish, Start::Brisk, id));
             }
             self.enqueue(id, waiter, now);
             return false;
@@ -413,7 +420,8 @@ impl Pool {
         let is_in_the_way = in_share == 0 || in_share + head.wish.bytes <= self.share();
         let lane_bytes = if is_in_the_way { 0 } else { self.capacity - self.share() };
         let fits_lane = |id: &TicketId| in_lane == 0 || in_lane + self.waiters[id].wish.bytes <= lane_bytes;
-        let mut fitting = rivals.into_iter().flatten().filter(fits_lane);
+        // A rival keeps its turn until the lane has room, or smaller transfers would always come first.
+        let mut fitting = rivals.into_iter().flatten().take_while(fits_lane);
         fitting.find(|id| fits(*id, self.capacity)).map(|id| (id, true))
     }
 }

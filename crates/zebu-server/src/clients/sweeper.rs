@@ -44,6 +44,8 @@ enum Fault {
     NoSession,
     /// Nothing has arrived from the client for longer than its session's timeout.
     Silent,
+    /// Likewise, but the client waits for memory, and its full socket may be the cause.
+    NoRoom,
 }
 
 /// Periodically closes the connections of misbehaving clients. Also starts removing the watches of closed connections,
@@ -189,7 +191,9 @@ impl Judge {
             // The expiry would not close an abandoned connection, whose client keeps the session through another server.
             self.is_learner && !self.was_paused && bucket_end(session.deadline(), self.interval_ms) < self.now
         };
-        if is_silent {
+        if is_silent && conn.awaits_room.load(Ordering::Relaxed) {
+            Some(Fault::NoRoom)
+        } else if is_silent {
             Some(Fault::Silent)
         } else {
             read.has_stalled().then_some(Fault::Stalled)
@@ -204,6 +208,9 @@ fn report(peer: SocketAddr, fault: Fault) {
         }
         Fault::NoSession => {
             tracing::debug!(target: LOG_TARGET, %peer, "connection closed: timed out before a session was established")
+        }
+        Fault::NoRoom => {
+            tracing::warn!(target: LOG_TARGET, %peer, "connection closed: a large request or reply has waited for memory for a whole session timeout; raise the memory limit");
         }
         Fault::Silent => {
             tracing::info!(target: LOG_TARGET, %peer, "connection closed: nothing has arrived from the client for longer than its session's timeout");

@@ -1,8 +1,9 @@
 //! Judges newcomers by the company in which they arrive.
 //!
 //! Only a transfer shows how fast a client is, and room that is given can be taken back only by closing the client. So a
-//! thousand newcomers cannot all be tried. Those that arrive together with wishes of a similar size are taken to be
-//! alike, and are tried a few at a time for as long as most prove quick. The others wait in the order of arrival.
+//! thousand newcomers cannot all be tried. Those that arrive together, with wishes of a similar size and the same
+//! [`Start`], are taken to be alike, and are tried a few at a time for as long as most prove quick. The others wait in the
+//! order of arrival.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::cmp::Reverse;
@@ -20,7 +21,16 @@ const KEPT_MS: u64 = 60_000;
 pub(super) struct CrowdId {
     /// The power of four that the wishes have.
     size: u32,
+    start: Start,
     first_arrival: Millis,
+}
+
+/// How the first bytes of a newcomer's request have arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Start {
+    Sluggish,
+    /// Also if that was not measured.
+    Brisk,
 }
 
 /// What a newcomer has shown with its room.
@@ -62,9 +72,13 @@ impl Crowd {
 
 impl Crowds {
     /// Adds a waiter to the crowd with which its request has arrived.
-    pub(super) fn join(&mut self, wish: &Wish, ticket: TicketId) -> CrowdId {
+    pub(super) fn join(&mut self, wish: &Wish, start: Start, ticket: TicketId) -> CrowdId {
         let (size, arrived) = (wish.bytes.max(1).ilog(4), wish.arrived);
-        let at = |first_arrival| CrowdId { size, first_arrival };
+        let at = |first_arrival| CrowdId {
+            size,
+            start,
+            first_arrival,
+        };
         let nearest = self.0.range(at(Millis(0))..=at(arrived.plus(GAP_MS))).next_back();
         let found = nearest.filter(|(_, crowd)| arrived.since(crowd.last_arrival) < GAP_MS);
         let id = found.map_or(at(arrived), |(id, _)| *id);
@@ -107,10 +121,11 @@ impl Crowds {
         };
     }
 
-    /// Returns the newcomer to try next: of a promising crowd if there is one, and then the smallest and latest.
+    /// Returns the newcomer to try next: of a promising crowd if there is one, and then the briskest, smallest and latest.
     pub(super) fn next_to_try(&self, now: Millis) -> Option<TicketId> {
-        let rank =
-            |(id, crowd): (&CrowdId, &Crowd)| Some((crowd.balance >= 0, Reverse(id.size), crowd.next_to_try(now)?));
+        let rank = |(id, crowd): (&CrowdId, &Crowd)| {
+            Some((crowd.balance >= 0, id.start, Reverse(id.size), crowd.next_to_try(now)?))
+        };
         self.0.iter().filter_map(rank).max().map(|(.., ticket)| ticket)
     }
 

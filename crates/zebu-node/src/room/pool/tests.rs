@@ -6,6 +6,7 @@ use super::*;
 
 const STEP_MS: u64 = 10;
 const MIB: usize = 1 << 20;
+const SOCKET_BYTES: usize = 128 << 10;
 const FAST: u64 = 30 << 20;
 /// A healthy client has its room and has finished within this time.
 const SERVED_WITHIN_MS: u64 = 4000;
@@ -60,6 +61,8 @@ struct Model {
     seats: BTreeMap<TicketId, usize>,
     /// Bytes per second of the link that all holders share.
     link: u64,
+    /// Whether the clients send, so that their sockets fill while they wait.
+    is_upload: bool,
     now: Millis,
 }
 
@@ -70,6 +73,7 @@ impl Model {
             clients: clients.into_iter().collect(),
             seats: BTreeMap::new(),
             link: u64::MAX,
+            is_upload: false,
             now: Millis(0),
         }
     }
@@ -98,17 +102,34 @@ impl Model {
             if client.ticket.is_none() && client.transfers > 0 && client.due_ms <= self.now.0 {
                 let mut wish = Wish::new(client.bytes, self.now);
                 (wish.pace, wish.moved) = (client.pace.filter(|_| !client.is_always_new), client.moved);
+                wish.can_be_probed = self.is_upload;
                 let id = self.pool.ask(wish, self.now);
                 (client.ticket, client.left, client.due_ms) = (Some(id), client.bytes, self.now.0);
                 self.seats.insert(id, index);
+                self.serve();
+                self.probe(id);
                 self.serve();
             }
         }
     }
 
+    /// Returns the bytes that a waiter has sent: those that announce a large request, and what its socket has taken since.
+    fn sent_ahead(&self, id: TicketId) -> usize {
+        let client = &self.clients[self.seats[&id]];
+        let sent = (16 << 10) + client.rate * (self.now.0 - client.due_ms + STEP_MS) / 1000;
+        usize::try_from(sent).unwrap().min(SOCKET_BYTES).min(client.bytes)
+    }
+
+    fn probe(&mut self, id: TicketId) {
+        self.pool.probe(id, self.sent_ahead(id), self.now);
+    }
+
     fn serve(&mut self) {
         while let Some(id) = self.pool.grant(0, self.now) {
-            self.clients[self.seats[&id]].granted_ms = Some(self.now.0);
+            let ahead = if self.is_upload { self.sent_ahead(id) } else { 0 };
+            let client = &mut self.clients[self.seats[&id]];
+            (client.left, client.moved) = (client.left - ahead, client.moved + ahead as u64);
+            client.granted_ms = Some(self.now.0);
         }
         let held: usize = self.pool.holders().map(|id| self.clients[self.seats[&id]].bytes).sum();
         assert!(held <= self.pool.capacity || self.pool.holders().count() == 1);
@@ -143,6 +164,9 @@ impl Model {
                 ..Advance::default()
             };
             self.pool.observe(id, advance, self.now);
+        }
+        for id in Vec::from_iter(self.pool.unprobed()) {
+            self.probe(id);
         }
         for id in self.pool.review(0, self.now) {
             self.clients[self.seats[&id]].closures += 1;
@@ -341,6 +365,40 @@ fn sender_that_trickles_is_known_as_slow_before_it_gets_room() {
     assert_eq!(grants(&mut pool, 5300), []);
     pool.probe(fast, 100_000, Millis(5300));
     assert_eq!(grants(&mut pool, 5300), [fast]);
+}
+
+#[test]
+fn new_senders_are_served_in_time_while_slow_senders_of_all_kinds_keep_arriving() {
+    // The least rate in KB/s and the least size in KB, each with the width of its range.
+    let kinds = [
+        ([100, 1], [500, 1]),
+        ([130, 1], [500, 1]),
+        ([300, 1], [1000, 1]),
+        ([20, 380], [100, 900]),
+    ];
+    let crowds = [(30, 500), (100, 150), (1000, 20)];
+    for (capacity, rate) in [4 * MIB, 8 * MIB]
+        .into_iter()
+        .flat_map(|bytes| [(bytes, FAST), (bytes, 1 << 20)])
+    {
+        for ((rates, sizes), (count, gap_ms)) in kinds.into_iter().flat_map(|kind| crowds.map(|crowd| (kind, crowd))) {
+            let slow = (0..count).map(|number| {
+                // Multiples of primes spread the values over their ranges.
+                let (size, rate) = (sizes[0] + number * 577 % sizes[1], rates[0] + number * 163 % rates[1]);
+                Client {
+                    transfers: u32::MAX,
+                    ..Client::new(usize::try_from(1000 * size).unwrap(), 1000 * rate, number * gap_ms)
+                }
+            });
+            let mut model = Model::new(capacity, slow.chain(crowd(60, 700, Client::new(500_000, rate, 30))));
+            model.is_upload = true;
+            assert_served(
+                &mut model,
+                count.try_into().unwrap(),
+                (capacity, rate, rates, sizes, count),
+            );
+        }
+    }
 }
 
 #[test]
