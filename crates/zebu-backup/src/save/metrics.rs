@@ -131,6 +131,7 @@ mod tests {
         std::fs::write(&file, format!("dataDir={}\nclientPort=0", data.display())).unwrap();
         let save = Save {
             config: Arc::new(Config::load_for_backup(&file, &SystemProperties::default()).unwrap()),
+            read_config: Arc::new(|| None),
             target: Target::Folder(dir.path().join("backup")),
             follows: true,
             keep: None,

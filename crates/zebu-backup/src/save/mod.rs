@@ -29,10 +29,15 @@ use crate::archive::{ArchiveError, Mandate, Part, Target};
 
 const KEEP_WHILE_FOLLOWING: Duration = Duration::from_hours(7 * 24);
 
+/// See [`Save::read_config`].
+pub type ReadConfig = Arc<dyn Fn() -> Option<Config> + Send + Sync>;
+
 /// A backup to take.
 pub struct Save {
     /// The configuration of a server.
     pub config: Arc<Config>,
+    /// Reads that configuration again, if that is possible.
+    pub read_config: ReadConfig,
     /// Where the backup goes.
     pub target: Target,
     /// Whether to keep storing transactions until `stop` is set.

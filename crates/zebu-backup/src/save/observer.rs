@@ -30,10 +30,10 @@ use zebu_proto::txn::{Txn, TxnRecord};
 use zebu_proto::{Epoch, Sid, Zxid};
 use zebu_tree::{Loader, Settings, Tree};
 
-use super::RECORD_BYTES_MAX;
 use super::clock::steady_ms;
 use super::feed::{Ended, Event, Outlet, Position};
 use super::synchronization::{OTHER_HISTORY, Synchronization};
+use super::{RECORD_BYTES_MAX, ReadConfig};
 use crate::archive::Identity;
 
 /// The last zxid of a learner without data. Every leader answers it with SNAP.
@@ -137,13 +137,18 @@ impl Leader {
 }
 
 /// Returns the function that follows one leader until the connection ends.
-pub(super) fn connector(config: &Config) -> Result<impl FnMut(&mut Outlet) -> Ended + use<>, SetupError> {
+pub(super) fn connector(
+    config: &Config,
+    read_config: ReadConfig,
+) -> Result<impl FnMut(&mut Outlet) -> Ended + use<>, SetupError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let ticks = |limit: Option<NonZeroU32>| {
         Duration::from_millis(config.tick_time_ms.into()) * limit.map_or(10, NonZeroU32::get)
     };
     let mut observer = Observer {
         dialler: Dialler::new(config, ticks(config.ensemble.init_limit_ticks))?,
+        config: config.clone(),
+        read_config,
         sync_limit: ticks(config.ensemble.sync_limit_ticks),
         configured: quorum_ports(&config.ensemble.membership).collect(),
         learned: Vec::new(),
@@ -161,6 +166,9 @@ fn quorum_ports(list: &QuorumConfig) -> impl Iterator<Item = HostPort> {
 
 struct Observer {
     dialler: Arc<Dialler>,
+    /// The configuration from which the dialler has its keys and its login.
+    config: Config,
+    read_config: ReadConfig,
     sync_limit: Duration,
     configured: Vec<HostPort>,
     /// The members that only the last leader named.
@@ -173,10 +181,32 @@ impl Observer {
     async fn observe(&mut self, outlet: &mut Outlet) -> Ended {
         let (place, mut link, epoch) = match self.find_leader().await {
             Ok(found) => found,
-            Err(error) => return error,
+            Err(error) => {
+                self.follow_settings();
+                return error;
+            }
         };
         let Err(error) = self.follow(&place, &mut link, epoch, outlet).await;
         format!("leader {place}: {error}").into()
+    }
+
+    /// Takes over changed settings, because the members may have begun to require TLS or a login of each other.
+    fn follow_settings(&mut self) {
+        let is_news = |config: &Config| {
+            let (new, old) = (&config.ensemble, &self.config.ensemble);
+            config.is_distributed() && (&new.tls, &new.sasl, &config.sasl) != (&old.tls, &old.sasl, &self.config.sasl)
+        };
+        let Some(config) = (self.read_config)().filter(is_news) else {
+            return;
+        };
+        match Dialler::new(&config, self.dialler.init_limit) {
+            Ok(dialler) => {
+                tracing::info!("the settings for TLS or SASL between servers have changed; using the new ones");
+                self.dialler = dialler;
+            }
+            Err(error) => tracing::error!(%error, "cannot use the changed settings; mend them, and restart the backup"),
+        }
+        self.config = config;
     }
 
     async fn find_leader(&self) -> Result<(HostPort, Link, Epoch), Ended> {

@@ -560,7 +560,11 @@ fn before(time_ms: i64, duration: Duration) -> i64 {
 fn start_feed(save: &Save, position: Option<Position>) -> Result<Feed, SaveError> {
     let (config, metrics) = (save.config.clone(), save.metrics.clone());
     Ok(match config.is_distributed() {
-        true => Feed::start(position, metrics, observer::connector(&config)?),
+        true => Feed::start(
+            position,
+            metrics,
+            observer::connector(&config, save.read_config.clone())?,
+        ),
         false => {
             let mut whereabouts = standalone::Whereabouts::of(&config);
             Feed::start(position, metrics, move |outlet| {

@@ -77,8 +77,14 @@ impl Options {
         if self.json {
             config.log.format = LogFormat::Json;
         }
+        let (file, properties) = (self.config.clone(), self.defines.properties());
         let save = Save {
             config: Arc::new(config),
+            // A pipe gives its text only once.
+            read_config: Arc::new(move || {
+                file.is_file()
+                    .then(|| Config::load_for_backup(&file, &properties).ok())?
+            }),
             target: target(&self.to, self.store.options())?,
             follows: self.follow,
             keep: self.keep,
