@@ -1,7 +1,7 @@
 //! Parses and formats ACLs such as `world:anyone:r,digest:bob:HASH:cdrwa`.
 
 use thiserror::Error;
-use zebu_proto::{Acl, ErrorCode, Id, Perms};
+use zebu_proto::{Acl, AclList, ErrorCode, Id, Perms};
 
 use crate::words::clean;
 use crate::{Client, ClientError};
@@ -82,6 +82,15 @@ pub fn letters(perms: Perms) -> String {
         .filter(|(_, perm)| perms.grants(*perm))
         .map(|(letter, _)| *letter)
         .collect()
+}
+
+/// Returns the form of `acl` for a create that must not inherit. With `acl.inherit`, a server replaces the single open entry
+/// with the parent's ACL. Every server reduces two equal entries to one.
+pub fn exactly(acl: &[Acl]) -> Vec<Acl> {
+    match AclList::new(acl.to_vec()).is_open() {
+        true => [acl, acl].concat(),
+        false => acl.to_vec(),
+    }
 }
 
 /// Returns whether the server has hidden the entry's password hash.

@@ -3,6 +3,8 @@
 //! Commands and servers of different releases meet. So readers ignore unknown fields in answers, and a field that a
 //! release lacks is optional.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -109,6 +111,9 @@ pub struct State {
     /// Whether the server lacks data, and waits to hear all voters.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub awaits_data: bool,
+    /// The setting `acl.inherit`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub inherits_acls: bool,
     /// Only after a drain has begun: whether the leader has confirmed that the others are a quorum.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub checked: Option<bool>,
@@ -196,6 +201,9 @@ pub struct SessionInfo {
     pub is_local: bool,
     /// The address and port of its client, if that is connected to this server.
     pub client: Option<String>,
+    /// The names that the server has verified for the client, if the caller may see them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
 }
 
 /// Asks for the end of a session. Repeating the request shows when the session is gone.
@@ -264,6 +272,9 @@ pub struct ClientLoad {
     pub address: String,
     /// Its session, if the caller may see it.
     pub session: Option<String>,
+    /// The names that the server has verified for the client, if the caller may see them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// Its requests.
     #[serde(flatten)]
     pub rates: Rates,
@@ -295,7 +306,7 @@ pub struct GetCulprits;
 /// What one server has found.
 #[derive(Serialize, Deserialize)]
 pub struct Culprits {
-    /// Nodes first, then requests and replies.
+    /// Nodes first, then quotas, requests and replies.
     pub culprits: Vec<Culprit>,
 }
 
@@ -303,7 +314,7 @@ pub struct Culprits {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Culprit {
-    /// `data`, `children`, `counter`, `version`, `missing_acl`, `request` or `reply`.
+    /// `data`, `children`, `counter`, `version`, `missing_acl`, `quota`, `request` or `reply`.
     pub kind: String,
     /// `None` if the request has no path, or the caller may not see it.
     pub path: Option<String>,
@@ -341,6 +352,48 @@ pub struct Logins {
     pub stranger_count: usize,
     /// The first of these clients. Empty if the caller may not see clients.
     pub strangers: Vec<Stranger>,
+    /// Only for an administrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sharing: Option<Box<Sharing>>,
+}
+
+/// How one server keeps its users apart.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Sharing {
+    /// The users who have a password.
+    pub users: BTreeSet<String>,
+    /// Those of them who also have a previous password.
+    pub previous: BTreeMap<String, PreviousPassword>,
+    /// Whether the server has refused its present JAAS file, and still has the users of an earlier one.
+    pub has_refused_file: bool,
+    /// Who may download and replace all data, as `scheme:name`.
+    pub administrators: Vec<String>,
+    /// The setting `acl.inherit`.
+    pub inherits_acls: bool,
+    /// Whether ACLs can name users with the scheme `sasl`.
+    pub has_sasl_scheme: bool,
+    /// The number of znodes whose ACL gives every client more than the permission to read.
+    pub changeable_znodes: usize,
+    /// The number of the other znodes that every client may read.
+    pub readable_znodes: usize,
+    /// The option `sessionPasswords` of the JAAS file. `None` without a key.
+    pub session_passwords: Option<String>,
+    /// A number that is the same on servers with the same key.
+    pub session_key_check: Option<u32>,
+    /// The number of connected clients that have the secret password of their session.
+    pub secret_sessions: usize,
+    /// The number of those that have Java's.
+    pub public_sessions: usize,
+}
+
+/// The connected clients that have logged in with a user's previous password.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct PreviousPassword {
+    /// Their number.
+    pub clients: usize,
+    /// The addresses and ports of the first ones.
+    pub addresses: Vec<String>,
 }
 
 /// A connected client that is neither a known user nor the superuser.
@@ -378,6 +431,9 @@ pub struct Connection {
     pub address: String,
     /// `None` until the handshake is done.
     pub session: Option<String>,
+    /// The names that the server has verified for the client, if the caller may see them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub user: Option<String>,
     /// Packets since the client has connected.
     pub requests: u64,
     /// The age of the connection.

@@ -1,6 +1,6 @@
 //! The ACL of a znode that a tool adds.
 //!
-//! ZooKeeper has no inheritance, so an open znode below a protected one is open to everybody. Unless the user gives an
+//! By default, servers have no inheritance, so an open znode below a protected one is open to everybody. Unless the user gives an
 //! ACL, a new znode therefore takes that of its nearest existing ancestor. The children of `/` are open, because the ACL
 //! of `/` names the administrators of the servers, and not the users of an application.
 
@@ -61,7 +61,7 @@ impl<'a> NewZnode<'a> {
     /// If the client cannot read the inherited ACL or could not use the znode, or if a request fails.
     pub fn acl(&self) -> Result<Vec<Acl>, InheritError> {
         match self.given {
-            Some(given) => Ok(given.to_vec()),
+            Some(given) => Ok(acl::exactly(given)),
             None => self.inherited(&self.ancestor()?),
         }
     }
@@ -77,7 +77,7 @@ impl<'a> NewZnode<'a> {
                 return Ok(());
             };
             let acl = match self.given {
-                Some(given) if lacks(self.client, given, OF_PARENT)?.is_none() => given.to_vec(),
+                Some(given) if lacks(self.client, given, OF_PARENT)?.is_none() => acl::exactly(given),
                 Some(_) => return Err(InheritError::NoParent((*first).to_owned())),
                 None => self.inherited(&ancestor)?,
             };

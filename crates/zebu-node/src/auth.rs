@@ -14,7 +14,7 @@ use subtle::ConstantTimeEq as _;
 pub use zebu_proto::DigestAlgorithm;
 use zebu_proto::Id;
 use zebu_tree::Settings;
-use zebu_tree::access::{DIGEST, IP, SUPER};
+use zebu_tree::access::{DIGEST, IP, SUPER, scheme_in_acls};
 
 /// Authentication settings.
 #[derive(Clone, Debug, Default)]
@@ -70,7 +70,7 @@ pub fn is_same_digest(one: &str, other: &str) -> bool {
 #[must_use]
 pub fn user_name<'a>(id: &'a Id, settings: &Settings) -> &'a str {
     match id.id.split_once(':') {
-        _ if id.scheme != IP && !settings.has_scheme(&id.scheme) => "",
+        _ if id.scheme != IP && !settings.has_scheme(scheme_in_acls(id)) => "",
         Some((user, _)) if id.scheme == DIGEST => user,
         _ => &id.id,
     }

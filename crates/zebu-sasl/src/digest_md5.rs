@@ -8,7 +8,7 @@ use md5::{Digest, Md5};
 use subtle::ConstantTimeEq;
 
 use crate::error::shortened;
-use crate::users::Users;
+use crate::users::{UserPassword, Users};
 use crate::{SaslError, Service};
 
 /// Maximum lengths of a client response and a server challenge, in bytes (RFC 2831, 2.1.1 and 2.1.2).
@@ -25,14 +25,14 @@ pub(crate) fn challenge(service: Service, nonce: &str) -> Vec<u8> {
     format!("realm=\"{realm}\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess").into_bytes()
 }
 
-/// Verifies the client's response to [`challenge`]. Returns the user name, and the message that the server must send to
+/// Verifies the client's response to [`challenge`]. Returns the password that fits, and the message that the server must send to
 /// complete the exchange.
 pub(crate) fn check(
     service: Service,
     nonce: &str,
     users: &Users,
     token: &[u8],
-) -> Result<(String, Vec<u8>), SaslError> {
+) -> Result<(UserPassword, Vec<u8>), SaslError> {
     let response = Directives::parse(token, RESPONSE_BYTES_MAX)?;
     let user = decode(response.needed("username")?);
     if response.one("realm")?.unwrap_or_default() != service.realm().as_bytes() {
@@ -56,7 +56,7 @@ pub(crate) fn check(
     }
     let given = response.needed("response")?;
     let authzid = response.one("authzid")?;
-    let password = users.password(&user);
+    let passwords = users.passwords(&user);
     let proof = Proof {
         nonce: nonce.as_bytes(),
         cnonce: response.needed("cnonce")?,
@@ -64,18 +64,20 @@ pub(crate) fn check(
         uri,
     };
     // Compute the hashes even for an unknown user, so that the response time does not reveal which users exist.
-    let known = password.map_or("", |password| password.reveal());
     let mut fitting = None;
-    for encode in [latin1_if_possible, utf8] {
-        let secret = user_hash(encode, &user, service.realm(), known);
-        if bool::from(proof.value(&secret, "AUTHENTICATE").as_bytes().ct_eq(given)) {
-            fitting = Some(secret);
+    for password in passwords {
+        let known = password.map_or("", |known| known.password.reveal());
+        for encode in [latin1_if_possible, utf8] {
+            let secret = user_hash(encode, &user, service.realm(), known);
+            if bool::from(proof.value(&secret, "AUTHENTICATE").as_bytes().ct_eq(given)) {
+                fitting = fitting.or_else(|| Some((password?, secret)));
+            }
         }
     }
-    if password.is_none() {
+    if passwords[0].is_none() {
         return Err(SaslError::UnknownUser(shortened(&user)));
     }
-    let Some(secret) = fitting else {
+    let Some((password, secret)) = fitting else {
         return Err(SaslError::WrongPassword(shortened(&user)));
     };
     // As in Java ZooKeeper, an ensemble member may not request an authorization identity (`authzid`) other than its own
@@ -84,7 +86,7 @@ pub(crate) fn check(
         return Err(SaslError::OtherUser(shortened(&user)));
     }
     let reply = format!("{RSPAUTH}={}", proof.value(&secret, ""));
-    Ok((user, reply.into_bytes()))
+    Ok((password.clone(), reply.into_bytes()))
 }
 
 /// The value that the client expects in the server's last message, as proof that the server knows the password.

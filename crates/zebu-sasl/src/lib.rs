@@ -23,6 +23,7 @@ mod names;
 mod random;
 mod scram;
 mod server;
+mod session_passwords;
 #[cfg(test)]
 mod tests;
 mod users;
@@ -33,6 +34,8 @@ pub use jaas::{Entry, Flag, JaasError, JaasFile, Properties, Section};
 pub use kerberos::{KerberosSettings, MemberServices};
 pub use names::{NameRules, RuleError};
 pub use server::{ServerExchange, ServerLogin, Step};
+pub use session_passwords::SessionPasswords;
+pub use users::UserPassword;
 
 /// Returns the default realm, which applies to principals that do not specify a realm.
 ///

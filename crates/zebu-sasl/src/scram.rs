@@ -16,10 +16,9 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
-use zebu_proto::Secret;
 
 use crate::error::shortened;
-use crate::users::Users;
+use crate::users::{UserPassword, Users};
 use crate::{SaslError, random};
 
 /// Number of hash iterations that this server requests. This is the minimum in RFC 7677.
@@ -42,14 +41,12 @@ pub(crate) struct Keys {
     /// Random key used to derive each user name's salt. Unknown names get a stable salt too, so the salt does not
     /// reveal which users exist.
     salts: Hash,
-    /// Users, keyed by normalized (SASLprep) name.
-    users: BTreeMap<String, User>,
+    /// The current and the previous password of each user, keyed by normalized (SASLprep) name. Both have the same salt.
+    users: BTreeMap<String, [Option<Login>; 2]>,
 }
 
-struct User {
-    /// The user name as written in the JAAS file.
-    name: String,
-    password: Secret,
+struct Login {
+    password: UserPassword,
     verifier: OnceLock<Verifier>,
 }
 
@@ -72,13 +69,13 @@ impl Keys {
     ///
     /// If the operating system cannot supply random numbers.
     pub(crate) fn new(users: &Users) -> Result<Arc<Self>, SaslError> {
-        let users = users.iter().map(|(name, password)| {
-            let user = User {
-                name: name.to_owned(),
-                password: password.clone(),
-                verifier: OnceLock::new(),
-            };
-            (prepared(name).into_owned(), user)
+        let login = |password: &UserPassword| Login {
+            password: password.clone(),
+            verifier: OnceLock::new(),
+        };
+        let users = users.names().map(|name| {
+            let logins = users.passwords(name).map(|password| password.map(login));
+            (prepared(name).into_owned(), logins)
         });
         let keys = Arc::new(Self {
             salts: random::key()?,
@@ -86,8 +83,10 @@ impl Keys {
         });
         let derived = Arc::clone(&keys);
         let started = thread::Builder::new().name("sasl-keys".to_owned()).spawn(move || {
-            for (name, user) in &derived.users {
-                derived.verifier(name, user);
+            for (name, logins) in &derived.users {
+                for login in logins.iter().flatten() {
+                    derived.verifier(name, login);
+                }
             }
         });
         if let Err(error) = started {
@@ -98,9 +97,9 @@ impl Keys {
     }
 
     /// Returns a user's keys, deriving them now if the background thread has not done so yet.
-    fn verifier<'a>(&self, prepared: &str, user: &'a User) -> &'a Verifier {
-        user.verifier.get_or_init(|| {
-            let salted = salted(user.password.reveal(), &self.salt(prepared), ITERATIONS);
+    fn verifier<'a>(&self, prepared: &str, login: &'a Login) -> &'a Verifier {
+        login.verifier.get_or_init(|| {
+            let salted = salted(login.password.password.reveal(), &self.salt(prepared), ITERATIONS);
             Verifier::new(&salted)
         })
     }
@@ -187,24 +186,29 @@ fn offer(token: &[u8], nonce: &str, salt: impl FnOnce(&str) -> (Vec<u8>, u32)) -
     Ok((reply.into_bytes(), offer))
 }
 
-/// Checks the client's proof. Returns the user and the server's last message.
-pub(crate) fn check(keys: &Keys, offer: &Offer, token: &[u8]) -> Result<(String, Vec<u8>), SaslError> {
+/// Checks the client's proof. Returns the password that fits, and the server's last message.
+pub(crate) fn check(keys: &Keys, offer: &Offer, token: &[u8]) -> Result<(UserPassword, Vec<u8>), SaslError> {
     let (signed, proof) = signed_and_proof(offer, token)?;
     let prepared = prepared(&offer.user);
     // Check an unknown user against dummy keys. This takes as long as rejecting a wrong password, so the response time
     // does not reveal which users exist.
     let decoy = keys.decoy();
-    let user = keys.users.get(&*prepared);
-    let verifier = user.map_or(&decoy, |user| keys.verifier(&prepared, user));
-    let reply = verifier.check(&signed, &proof);
-    let Some(user) = user else {
+    let logins = keys.users.get(&*prepared);
+    let [current, previous] = [0, 1].map(|at| {
+        let login = logins.and_then(|logins| logins[at].as_ref());
+        let verifier = login.map_or(&decoy, |login| keys.verifier(&prepared, login));
+        login.zip(verifier.check(&signed, &proof))
+    });
+    if logins.is_none() {
         return Err(SaslError::UnknownUser(shortened(&offer.user)));
-    };
-    let reply = reply.ok_or_else(|| SaslError::WrongPassword(shortened(&offer.user)))?;
+    }
+    let (login, reply) = current
+        .or(previous)
+        .ok_or_else(|| SaslError::WrongPassword(shortened(&offer.user)))?;
     if offer.is_other_user {
         return Err(SaslError::OtherUser(shortened(&offer.user)));
     }
-    Ok((user.name.clone(), reply.into_bytes()))
+    Ok((login.password.clone(), reply.into_bytes()))
 }
 
 /// Parses the client's final message. Returns the transcript of the exchange (`AuthMessage` in RFC 5802) and the
@@ -414,12 +418,12 @@ mod tests {
         let act_as = |other: &str| {
             let header = format!("n,{other},");
             let (_, offer) = challenge(&keys, format!("{header}n=bob,r=x").as_bytes())?;
-            let verifier = keys.verifier("bob", &keys.users["bob"]);
+            let verifier = keys.verifier("bob", keys.users["bob"][0].as_ref().unwrap());
             let rest = offer.expected.clone();
             let signature = sign(&verifier.stored_key, &[&offer.signed, ",", &rest]);
             let client_key = sign(&salted("secret", &keys.salt("bob"), ITERATIONS), &["Client Key"]);
             let proof = STANDARD.encode(xor(&client_key, &signature));
-            check(&keys, &offer, format!("{rest},p={proof}").as_bytes()).map(|(user, _)| user)
+            check(&keys, &offer, format!("{rest},p={proof}").as_bytes()).map(|(password, _)| password.user)
         };
         assert_eq!(act_as("").as_deref(), Ok("bob"));
         assert_eq!(act_as("a=bob").as_deref(), Ok("bob"));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use zebu_proto::Secret;
 
 use crate::kerberos::{Acceptor, AcceptorExchange};
-use crate::users::Users;
+use crate::users::{UserPassword, Users};
 use crate::{KerberosSettings, LoginError, NameRules, SaslError, Section, Service, digest_md5, random, scram};
 
 /// The administrator's user name. `SASLAuthenticationProvider.superPassword` can override this user's password. Source:
@@ -137,9 +137,15 @@ impl ServerLogin {
         })
     }
 
-    /// Returns the users who log in with a password, in the order of their names.
-    pub fn passwords(&self) -> impl Iterator<Item = (&str, &Secret)> {
-        self.inner.users.iter().flat_map(Users::iter)
+    /// Returns the passwords of all users, in the order of their names. A user's current password comes first.
+    pub fn passwords(&self) -> impl Iterator<Item = &UserPassword> {
+        let users = self.inner.users.iter();
+        users.flat_map(|users| users.names().flat_map(|name| users.passwords(name)).flatten())
+    }
+
+    /// Returns the names that have a previous password but are no users, and so cannot log in.
+    pub fn strays(&self) -> impl Iterator<Item = &str> {
+        self.inner.users.iter().flat_map(Users::strays)
     }
 
     /// Returns the id in ACLs of a client that has logged in under this name.
@@ -171,6 +177,7 @@ impl ServerLogin {
         ServerExchange {
             login: self.clone(),
             state: State::Start,
+            password: None,
         }
     }
 }
@@ -180,6 +187,7 @@ impl ServerLogin {
 pub struct ServerExchange {
     login: ServerLogin,
     state: State,
+    password: Option<UserPassword>,
 }
 
 #[derive(Debug)]
@@ -217,6 +225,17 @@ impl ServerExchange {
         }
     }
 
+    /// Returns the password that the client has proved to know. A login by Kerberos has none.
+    #[must_use]
+    pub const fn password(&self) -> Option<&UserPassword> {
+        self.password.as_ref()
+    }
+
+    fn finish(&mut self, (password, reply): (UserPassword, Vec<u8>)) -> Step {
+        let (reply, id) = (Some(reply), self.password.insert(password).user.clone());
+        Step::Done { reply, id }
+    }
+
     fn mechanism_step(&mut self, token: &[u8]) -> Result<Step, SaslError> {
         let Inner {
             service,
@@ -247,15 +266,13 @@ impl ServerExchange {
             }
             State::DigestMd5 { nonce } => {
                 let users = users.as_ref().ok_or(SaslError::Over)?;
-                let (id, reply) = digest_md5::check(*service, &nonce, users, token)?;
-                let reply = Some(reply);
-                Ok(Step::Done { reply, id })
+                let proved = digest_md5::check(*service, &nonce, users, token)?;
+                Ok(self.finish(proved))
             }
             State::Scram(offer) => {
                 let keys = keys.as_ref().ok_or(SaslError::Over)?;
-                let (id, reply) = scram::check(keys, &offer, token)?;
-                let reply = Some(reply);
-                Ok(Step::Done { reply, id })
+                let proved = scram::check(keys, &offer, token)?;
+                Ok(self.finish(proved))
             }
             State::Kerberos(mut exchange) => {
                 let step = exchange.step(token)?;

@@ -52,6 +52,29 @@ fn run(client: &ClientLogin, mut server: ServerExchange) -> Result<String, SaslE
 }
 
 #[test]
+fn previous_password_works_only_beside_a_current_one() {
+    let text = r#"Server { a.B required user_bob="new" previous_bob="old" previous_gone="old" user_ann="a" previous_ann=""; };"#;
+    let file = JaasFile::parse(Path::new("jaas.conf"), text.as_bytes(), &|_| None).unwrap();
+    let server = ServerLogin::new(Service::Clients, file.needed_section("Server").unwrap(), None, None).unwrap();
+    assert_eq!(Vec::from_iter(server.strays()), ["gone"]);
+    let logins = [
+        ("bob", "new"),
+        ("bob", "old"),
+        ("bob", ""),
+        ("gone", "old"),
+        ("ann", ""),
+        ("ann", "old"),
+    ];
+    for mechanism in [Mechanism::DigestMd5, Mechanism::ScramSha256] {
+        let admitted = logins.map(|(user, password)| {
+            let client = client(Service::Clients, user, password).with_mechanism(mechanism);
+            run(&client, server.exchange()).is_ok()
+        });
+        assert_eq!(admitted, [true, true, false, false, false, false]);
+    }
+}
+
+#[test]
 fn user_with_the_right_password_is_authenticated() {
     for service in [Service::Clients, Service::Servers] {
         for (user, password) in [("bob", "secret"), ("zoë", "pä\"ss"), ("日", "€"), ("super", "new")] {

@@ -428,6 +428,7 @@ fn tree_settings(config: &Config, quota_refusals: Arc<QuotaRefusals>, log: Arc<R
             emulate_353: config.znodes.emulate_353_ttl_nodes,
         },
         skip_acl: config.auth.skip_acl,
+        inherits_acls: config.auth.inherits_acls,
         digest_scheme: config.auth.digest_enabled,
         sasl_scheme: config.sasl.acl_scheme,
         x509_scheme: config.auth.x509_scheme || config.secure_client.is_some() || config.client_tls.port_unification,
@@ -438,7 +439,10 @@ fn tree_settings(config: &Config, quota_refusals: Arc<QuotaRefusals>, log: Arc<R
             .map(|id| Id::new(access::SASL, id).into()),
         enforce_quota: config.znodes.enforce_quota,
         remarks: Remarks::new(move |remark| match remark {
-            Remark::QuotaRefused(path) => quota_refusals.add(path),
+            Remark::QuotaRefused(path) => {
+                quota_refusals.add(path);
+                log.hard_quotas.add(path);
+            }
             Remark::SoftQuotaExceeded(path) => log.soft_quotas.add(path),
             Remark::MissingScheme(scheme) => log.missing_schemes.add(scheme),
         }),

@@ -10,7 +10,7 @@ use foldhash::quality::FixedState;
 use hashbrown::HashSet;
 use zebu_proto::{Acl, AclList, ErrorCode, Id, Perms, RequestedAcl};
 
-use crate::{Remark, Settings};
+use crate::{Remark, Settings, quota};
 
 mod names;
 
@@ -25,6 +25,10 @@ pub const DIGEST: &str = "digest";
 pub const SASL: &str = "sasl";
 /// ACL scheme for certificate subjects.
 pub const X509: &str = "x509";
+
+/// Scheme of the identity that a known user gets with a `digest` login, besides the usual one. ACLs take it for the `sasl`
+/// identity of that name, and no other rule does. Servers that do not know the scheme ignore the identity.
+pub const KNOWN_USER: &str = "zebu-user";
 
 /// Name of the SASL superuser. A client with this name matches every `sasl` entry in an ACL.
 pub const SASL_SUPER: &str = "super";
@@ -49,6 +53,48 @@ pub fn permits(acl: &AclList, wanted: Perms, ids: &[Id], settings: &Settings) ->
         .any(|entry| entry.perms.grants(wanted) && matches_any(&entry.id, ids, settings))
 }
 
+/// Returns the scheme with which ACLs name an identity of a client.
+#[must_use]
+pub fn scheme_in_acls(id: &Id) -> &str {
+    match id.scheme.as_str() {
+        KNOWN_USER => SASL,
+        scheme => scheme,
+    }
+}
+
+/// Returns whether a new child of `parent_path` gets the ACL of that parent instead of the requested one.
+///
+/// Only the single open entry is replaced, so a client keeps a znode open by sending that entry twice. The ACL of `/` names
+/// the administrators, and not the users of an application. Quotas always inherit, because no shell can give them an ACL.
+pub(crate) fn inherits(requested: &RequestedAcl, parent_path: &str, parent: &AclList, settings: &Settings) -> bool {
+    // Java refuses to create a znode with an empty ACL, but its files may have one.
+    let has_heir = matches!(requested, RequestedAcl::List(list) if list.is_open()) && !parent.is_empty();
+    has_heir && ((settings.inherits_acls && parent_path != "/") || quota::limited_path(parent_path).is_some())
+}
+
+/// Counts an ACL that a request did not contain against the bytes by which its transaction may still grow.
+pub(crate) fn reserve(acl: &AclList, room: &mut usize) -> Result<(), ErrorCode> {
+    let mut entries = acl.entries().unwrap_or_default().iter();
+    entries.try_for_each(|entry| reserve_entry(&entry.id, room))
+}
+
+fn reserve_entry(id: &Id, room: &mut usize) -> Result<(), ErrorCode> {
+    let bytes = ENTRY_BYTES + id.scheme.len() + id.id.len();
+    *room = room.checked_sub(bytes).ok_or(ErrorCode::BadArguments)?;
+    Ok(())
+}
+
+/// Returns the permissions that an ACL gives to every client.
+pub(crate) fn of_everybody(acl: &AclList) -> Perms {
+    let Some(entries) = acl.entries().filter(|entries| !entries.is_empty()) else {
+        return Perms::ALL;
+    };
+    let open = entries
+        .iter()
+        .filter(|entry| entry.id.scheme == WORLD && entry.id.id == ANYONE);
+    open.fold(Perms(0), |all, entry| all.union(entry.perms))
+}
+
 pub(crate) fn is_super(id: &Id) -> bool {
     id.scheme == SUPER
 }
@@ -59,7 +105,11 @@ fn matches_any(entry: &Id, ids: &[Id], settings: &Settings) -> bool {
         IP => ids
             .iter()
             .any(|id| id.scheme == IP && address_matches(&entry.id, &id.id)),
-        scheme => settings.has_scheme(scheme) && ids.iter().any(|id| id == entry || stands_for(entry, id, settings)),
+        scheme => {
+            let is_meant =
+                |id: &Id| scheme_in_acls(id) == scheme && (id.id == entry.id || stands_for(entry, id, settings));
+            settings.has_scheme(scheme) && ids.iter().any(is_meant)
+        }
     }
 }
 
@@ -68,9 +118,7 @@ fn matches_any(entry: &Id, ids: &[Id], settings: &Settings) -> bool {
 ///
 /// Source: `SASLAuthenticationProvider.matches`.
 fn stands_for(entry: &Id, id: &Id, settings: &Settings) -> bool {
-    entry.scheme == SASL
-        && id.scheme == SASL
-        && (id.id == SASL_SUPER || settings.any_sasl_user.as_deref() == Some(entry))
+    entry.scheme == SASL && (id.id == SASL_SUPER || settings.any_sasl_user.as_deref() == Some(entry))
 }
 
 /// Converts a request's ACL into the form to store: removes duplicates and replaces `auth` entries with the client's
@@ -106,13 +154,14 @@ pub fn fixup(
             WORLD if entry.id.id == ANYONE => fixed.push(entry.clone()),
             "auth" => {
                 let before = fixed.len();
-                for id in ids.iter().filter(|id| settings.has_scheme(&id.scheme)) {
-                    let bytes = ENTRY_BYTES + id.scheme.len() + id.id.len();
-                    *room = room.checked_sub(bytes).ok_or(ErrorCode::BadArguments)?;
-                    fixed.push(Acl {
-                        perms: entry.perms,
-                        id: id.clone(),
-                    });
+                for id in ids.iter().filter(|id| settings.has_scheme(scheme_in_acls(id))) {
+                    // The user may have logged in with SASL too.
+                    if id.scheme == KNOWN_USER && ids.iter().any(|other| other.scheme == SASL && other.id == id.id) {
+                        continue;
+                    }
+                    let own = Acl::new(entry.perms, scheme_in_acls(id), &id.id);
+                    reserve_entry(&own.id, room)?;
+                    fixed.push(own);
                 }
                 if fixed.len() == before {
                     // Java's clients use `auth` after a login with SASL, which succeeds even without the scheme.
@@ -357,6 +406,43 @@ mod tests {
         let auth = RequestedAcl::List(AclList::new(vec![Acl::new(Perms::ALL, "auth", "")]));
         let ids = [Id::new(SASL, "bob"), Id::new(SUPER, "")];
         assert_eq!(fixup(&auth, &ids, &with, &mut 1000), Ok(own));
+    }
+
+    #[test]
+    fn known_user_counts_as_the_sasl_user_of_that_name() {
+        let settings = Settings {
+            sasl_scheme: true,
+            ..Settings::default()
+        };
+        let ids = [Id::new(DIGEST, "bob:h"), Id::new(KNOWN_USER, "bob")];
+        let entry = |scheme, id| Acl::new(Perms::ALL, scheme, id);
+        let may = |scheme, id| permits(&AclList::new(vec![entry(scheme, id)]), Perms::READ, &ids, &settings);
+        assert_eq!(
+            [may(SASL, "bob"), may(SASL, "eve"), may(KNOWN_USER, "bob")],
+            [true, false, false]
+        );
+        let fix = |entry, ids: &[Id]| {
+            fixup(
+                &RequestedAcl::List(AclList::new(vec![entry])),
+                ids,
+                &settings,
+                &mut 1000,
+            )
+        };
+        let both = Ok(AclList::new(vec![entry(DIGEST, "bob:h"), entry(SASL, "bob")]));
+        assert_eq!(fix(entry("auth", ""), &ids), both);
+        assert_eq!(
+            fix(entry("auth", ""), &[&ids[..], &[Id::new(SASL, "bob")]].concat()),
+            both
+        );
+        assert_eq!(fix(entry(KNOWN_USER, "bob"), &ids), Err(ErrorCode::InvalidAcl));
+    }
+
+    #[test]
+    fn inherited_acl_counts_against_the_size_of_the_transaction() {
+        let (acl, mut room) = (AclList::new(vec![Acl::new(Perms::ALL, SASL, "bob")]), 2 * 19);
+        let outcomes = [(); 3].map(|()| reserve(&acl, &mut room));
+        assert_eq!(outcomes, [Ok(()), Ok(()), Err(ErrorCode::BadArguments)]);
     }
 
     #[test]

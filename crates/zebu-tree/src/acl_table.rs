@@ -3,10 +3,10 @@
 use alloc::vec::Vec;
 
 use foldhash::quality::FixedState;
-use zebu_proto::{AclList, snapshot};
+use zebu_proto::{AclList, Perms, snapshot};
 
-use crate::Rights;
 use crate::hash::SeededMap;
+use crate::{Rights, access};
 
 /// Id of the open ACL, which grants all permissions to everybody. This ACL always exists, so there is no need to count
 /// the nodes that use it.
@@ -107,6 +107,13 @@ impl AclTable {
             .number_of(list)
             .and_then(|number| self.entries.get(number as usize));
         entry.and_then(Option::as_ref).map_or(0, |entry| entry.nodes as usize)
+    }
+
+    /// Returns the number of nodes whose ACL gives none of `perms` to every client.
+    pub(crate) fn nodes_that_withhold(&self, perms: Perms) -> usize {
+        let entries = self.entries.iter().flatten();
+        let closed = entries.filter(|entry| !access::of_everybody(entry.rights.list()).grants(perms));
+        closed.map(|entry| entry.nodes as usize).sum()
     }
 
     /// Returns the ACL with this id.

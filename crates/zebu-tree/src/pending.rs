@@ -388,6 +388,10 @@ impl Pending {
             parent.acl.permits(Perms::CREATE, context.ids, settings),
             ErrorCode::NoAuth,
         )?;
+        let acl = match access::inherits(&create.acl, parent_path, parent.acl.list(), settings) {
+            true => access::reserve(parent.acl.list(), &mut self.room).map(|()| parent.acl.clone())?,
+            false => Rights::new(acl, &self.hash),
+        };
         let parent_len = parent_path.len();
         let Content { path, data, prefix } = match mode.is_sequential() {
             true => create.content.numbered(parent.stat.cversion),
@@ -433,12 +437,13 @@ impl Pending {
                 ephemeral_owner: owner(kind, context.session).raw(settings.owner_rules),
                 ..StatPersisted::default()
             },
-            acl: Rights::new(acl.clone(), &self.hash),
+            acl,
             children: 0,
             data_len: data.len(),
             digest_prefix,
             digest: None,
         };
+        let acl = node.acl.list().clone();
         self.count_in(&path, &mut node);
         self.put(context.zxid, &path, Some(node));
         Ok(Txn::Create(CreateTxn {
@@ -653,15 +658,12 @@ impl Pending {
         let Some(limited) = tree.quotas.nearest(path) else {
             return Ok(());
         };
-        let track = |path: String| tree.node(&path).map(|node| quota::Track::parse(node.data().as_bytes()));
-        let limits = track(quota::limits_path(limited));
-        let usage = track(quota::stats_path(limited));
-        match (limits, usage) {
-            (Some(limits), Some(usage)) if limits.refuses(&usage, count, bytes) => {
-                tree.settings().remarks.report(Remark::QuotaRefused(path));
+        match tree.quota_of(limited) {
+            Some((limits, usage)) if limits.refuses(&usage, count, bytes) => {
+                tree.settings().remarks.report(Remark::QuotaRefused(limited));
                 Err(ErrorCode::QuotaExceeded)
             }
-            (Some(limits), Some(usage)) if limits.warns(&usage, count, bytes) => {
+            Some((limits, usage)) if limits.warns(&usage, count, bytes) => {
                 tree.settings().remarks.report(Remark::SoftQuotaExceeded(limited));
                 Ok(())
             }

@@ -8,7 +8,9 @@
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
+use core::ops::Bound;
 
+use crate::Tree;
 use crate::tree::{QUOTA, SYSTEM};
 
 /// Name of the node that holds a quota's limits.
@@ -130,6 +132,25 @@ impl Quotas {
             at = at.rsplit_once('/').map_or("", |(parent, _)| parent);
         }
         None
+    }
+}
+
+impl Tree {
+    /// Returns the first path that has a quota, and sorts after `path`.
+    #[must_use]
+    pub fn quota_after(&self, path: &str) -> Option<&str> {
+        let mut later = self
+            .quotas
+            .limited
+            .range::<str, _>((Bound::Excluded(path), Bound::Unbounded));
+        later.next().map(String::as_str)
+    }
+
+    /// Returns the limits and the usage of the quota at `limited`, if both are stored.
+    #[must_use]
+    pub fn quota_of(&self, limited: &str) -> Option<(Track, Track)> {
+        let track = |path: String| self.node(&path).map(|node| Track::parse(node.data().as_bytes()));
+        track(limits_path(limited)).zip(track(stats_path(limited)))
     }
 }
 

@@ -123,7 +123,7 @@ impl Index {
     /// Returns the permissions that the ACL grants to this identity, excluding those granted to everyone.
     fn granted(&self, entries: &[Acl], id: &Id, settings: &Settings) -> Perms {
         let none = Perms(0);
-        match id.scheme.as_str() {
+        match access::scheme_in_acls(id) {
             IP => {
                 let Some(address) = access::parse_address(&id.id) else {
                     return none;
@@ -137,12 +137,13 @@ impl Index {
             scheme if !settings.has_scheme(scheme) => none,
             SASL if id.id == SASL_SUPER => self.any_sasl,
             scheme => {
-                let named = |id: &Id| {
-                    let found = self.named.binary_search_by(|(at, _)| entries[*at].id.cmp(id));
+                let named = |name: &str| {
+                    let key = |at: usize| (entries[at].id.scheme.as_str(), entries[at].id.id.as_str());
+                    let found = self.named.binary_search_by_key(&(scheme, name), |(at, _)| key(*at));
                     found.map_or(none, |place| self.named[place].1)
                 };
                 let anybody = settings.any_sasl_user.as_deref().filter(|_| scheme == SASL);
-                named(id).union(anybody.map_or(none, named))
+                named(&id.id).union(anybody.map_or(none, |anybody| named(&anybody.id)))
             }
         }
     }
@@ -213,6 +214,9 @@ mod tests {
             [Id::new(access::SUPER, "")].into(),
             [Id::new(SASL, "bob")].into(),
             [Id::new(SASL, "eve")].into(),
+            [Id::new(access::KNOWN_USER, "bob")].into(),
+            [Id::new(access::KNOWN_USER, "eve")].into(),
+            [Id::new(access::KNOWN_USER, SASL_SUPER)].into(),
             [Id::new(SASL, SASL_SUPER)].into(),
         ];
         let plain = Settings::default;

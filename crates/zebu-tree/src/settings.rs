@@ -14,6 +14,8 @@ pub struct Settings {
     pub owner_rules: OwnerRules,
     /// `skipACL`: ACLs are not enforced.
     pub skip_acl: bool,
+    /// `acl.inherit`: a create with the open ACL gets its parent's. Only the server that prepares transactions uses this.
+    pub inherits_acls: bool,
     /// `DigestAuthenticationProvider.enabled`: whether ACLs can use the `digest` scheme.
     pub digest_scheme: bool,
     /// Whether ACLs can use the `sasl` scheme. True if any `authProvider.N` is set to `SASLAuthenticationProvider`.
@@ -70,6 +72,7 @@ impl Default for Settings {
         Self {
             owner_rules: OwnerRules::default(),
             skip_acl: false,
+            inherits_acls: false,
             digest_scheme: true,
             sasl_scheme: false,
             x509_scheme: false,
@@ -88,7 +91,7 @@ impl Default for Settings {
 /// Something about a write that the server counts or logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remark<'a> {
-    /// A hard quota has refused a write to this path.
+    /// The hard quota of the subtree at this path has refused a write.
     QuotaRefused(&'a str),
     /// A write makes the subtree at this path grow beyond its soft quota.
     SoftQuotaExceeded(&'a str),

@@ -226,6 +226,12 @@ impl Tree {
         self.acls.nodes_with(&unknown_acl())
     }
 
+    /// Returns the number of nodes whose ACL gives one of `perms` to every client. Looks at each distinct ACL once.
+    #[must_use]
+    pub fn nodes_open_for(&self, perms: Perms) -> usize {
+        self.node_count() - self.acls.nodes_that_withhold(perms)
+    }
+
     /// Returns the total number of ephemeral nodes.
     #[must_use]
     pub const fn ephemeral_count(&self) -> usize {

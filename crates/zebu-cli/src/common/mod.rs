@@ -14,6 +14,7 @@ pub(crate) mod new_acl;
 pub(crate) mod options;
 pub(crate) mod output;
 pub(crate) mod path;
+pub(crate) mod plan;
 pub(crate) mod processes;
 pub(crate) mod protection;
 pub(crate) mod rises;

@@ -58,6 +58,14 @@ pub(crate) fn table<const N: usize>(rows: &[[String; N]]) -> String {
     text
 }
 
+/// Formats a table whose last column has the users of clients. Leaves that column out if no row has a user.
+pub(crate) fn table_with_users<const N: usize>(rows: &mut [[String; N]]) -> String {
+    if rows.iter().skip(1).all(|row| row[N - 1] == "-") {
+        rows.iter_mut().for_each(|row| row[N - 1].clear());
+    }
+    table(rows)
+}
+
 /// Prints a message of the command `name`. Standard output belongs to the program.
 pub(crate) fn say(name: &str, text: impl Display) {
     json::note(visible_text(&format!("zebu {name}: {text}")));

@@ -9,7 +9,7 @@ use zebu_testkit::wait::until;
 
 use crate::serving::{Serving, serve};
 
-fn start(dir: &Path, settings: &[&str]) -> Serving {
+pub(crate) fn start(dir: &Path, settings: &[&str]) -> Serving {
     let jaas =
         r#"Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_a="1" user_shop="secret"; };"#;
     fs::write(dir.join("jaas.conf"), jaas).unwrap();
@@ -20,6 +20,8 @@ fn start(dir: &Path, settings: &[&str]) -> Serving {
     ));
     command.arg("-DauthProvider.sasl=org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
     command.args(settings.iter().map(|setting| format!("-D{setting}")));
+    let log = fs::File::create(dir.join("log")).unwrap();
+    command.stdout(log.try_clone().unwrap()).stderr(log);
     Serving::start(command)
 }
 

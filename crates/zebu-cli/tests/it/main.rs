@@ -39,6 +39,7 @@ mod session;
 mod shell;
 mod signals;
 mod status;
+mod teams;
 mod terminal;
 mod tls;
 mod ttl;

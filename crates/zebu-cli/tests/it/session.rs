@@ -77,7 +77,7 @@ fn a_standalone_server_lists_and_ends_sessions_for_the_superuser_and_audits_it()
     let client = first.socket().local_addr().unwrap().to_string();
     assert_eq!(
         session(address, "list")["sessions"],
-        json!([{"session": id, "local": false, "timeout_ms": 40_000, "ephemerals": 1, "client": client, "server": server.address()}])
+        json!([{"session": id, "local": false, "timeout_ms": 40_000, "ephemerals": 1, "client": client, "user": null, "server": server.address()}])
     );
     end(address, &first);
     assert!(first.reply().is_none() && first.resume(address).unwrap().id() == 0);

@@ -435,7 +435,7 @@ impl Plan {
             let ops = match (step, item.action) {
                 (Step::Write(_), _) if item.is_written_ahead => Vec::new(),
                 (Step::Write(_), Action::Create) => {
-                    vec![txn::create(path, data, self.working_acl(item), item.node.owner)]
+                    vec![txn::create(path, data, self.first_acl(item), item.node.owner)]
                 }
                 (Step::Write(_), Action::Update { data: true, .. }) => {
                     let (path, version) = (path.into(), -1);
@@ -454,6 +454,15 @@ impl Plan {
     fn working_acl(&self, item: &Item) -> AclList {
         let loan = self.loan.iter().filter(|_| item.needs_loan());
         AclList::new(item.node.acl.iter().chain(loan).cloned().collect())
+    }
+
+    /// Returns the ACL with which a node is created. Below a parent that this plan leaves open, inheriting changes nothing.
+    fn first_acl(&self, item: &Item) -> AclList {
+        let (own, parent) = (self.working_acl(item), &self.items[item.parent]);
+        match parent.action == Action::Create && self.working_acl(parent).is_open() {
+            true => own,
+            false => AclList::new(acl::exactly(&own.to_vec())),
+        }
     }
 
     /// Prepares the items at `indexes` for their transactions, which cannot set the ACL of an existing node.

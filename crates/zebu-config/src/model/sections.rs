@@ -380,6 +380,8 @@ pub struct Auth {
     /// Whether `digest` logins are checked against the clients' users in the JAAS file (`digest.checkPasswords`, which exists
     /// only in zebu).
     pub checks_passwords: bool,
+    /// Whether a znode that is created with the open ACL gets its parent's instead (`acl.inherit`, which exists only in zebu).
+    pub inherits_acls: bool,
 }
 
 impl Default for Auth {
@@ -398,6 +400,7 @@ impl Default for Auth {
             trusts_forwarded_for: false,
             trusts_local_operators: false,
             checks_passwords: false,
+            inherits_acls: false,
         }
     }
 }

@@ -71,6 +71,10 @@ pub(super) static KEYS: &[Key] = &[
         "true: logins with the scheme `digest` are checked against the users of the JAAS file, and only those users \
          and the superuser satisfy enforce.auth.schemes; exists only in zebu",
     ),
+    switch("acl.inherit", |d, on| d.config.auth.inherits_acls = on).about(
+        "true: a znode that a client creates with the ACL world:anyone:cdrwa gets its parent's ACL instead, unless the \
+         parent is /; use the same value on all servers; exists only in zebu",
+    ),
     flag("IPAuthenticationProvider.usexforwardedfor", Prefixed, |d, on| {
         d.config.auth.trusts_forwarded_for = on;
     })

@@ -223,6 +223,7 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "linearizableReads" = "false" at linearizable_reads;
     "trustLocalOperators" = "false" at auth.trusts_local_operators;
     "digest.checkPasswords" = "false" at auth.checks_passwords;
+    "acl.inherit" = "false" at auth.inherits_acls;
     "setAsideData" = "None" at set_aside_data;
     "silenceLimitMs" = "None" at silence_limit_ms;
     "log.format" = "Text" at log.format;

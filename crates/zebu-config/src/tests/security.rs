@@ -174,6 +174,7 @@ const CHANGES: &[Change] = &[
         c.sasl.super_password = Some("p".into());
     }),
     ("digest.checkPasswords=true", |c| c.auth.checks_passwords = true),
+    ("acl.inherit=true", |c| c.auth.inherits_acls = true),
     ("sasl.protectRoot=true", |c| c.sasl.protects_root = true),
     ("letAnySaslUserDoX=x", |c| c.sasl.any_user_id = Some("x".to_owned())),
     ("allowSaslFailedClients=true", |c| {

@@ -382,7 +382,7 @@ impl Replica {
             Request::WhoAmI => out.reply(ok, |out| {
                 out.length(reader.ids.len());
                 for id in reader.ids {
-                    out.string(&id.scheme);
+                    out.string(access::scheme_in_acls(id));
                     out.string(auth::user_name(id, self.tree.settings()));
                 }
             }),

@@ -1,6 +1,11 @@
-//! Decides whether a connection is local, for every port that gives local callers more rights.
+//! The ends of a connection: how they are shown, and whether they are local.
 
 use std::net::SocketAddr;
+
+/// Formats a peer for an operator. A socket for both families reports an IPv4 peer with an IPv6 address.
+pub(crate) fn address(peer: SocketAddr) -> String {
+    SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()
+}
 
 /// The two ends of an accepted connection.
 #[derive(Clone, Copy, Debug)]

@@ -107,7 +107,7 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8], spok
         last_zxid_seen: request.last_zxid_seen,
         timeout_ms: i32::try_from(timeout_ms).unwrap_or(i32::MAX),
         session: request.session,
-        password: request.password.to_vec(),
+        password: public_password(shared, &request),
         read_only: request.read_only,
     };
     if let Some(dialect) = dialect {
@@ -124,6 +124,20 @@ pub(crate) fn handle(shared: &Arc<Shared>, conn: &ConnHandle, bytes: &[u8], spok
         },
     );
     (4 + option_bytes + len, Flow::Wait)
+}
+
+/// Returns Java's password of the session if the client has proved that it owns the session. The node knows no other kind.
+fn public_password(shared: &Shared, request: &ConnectRequest<'_>) -> Vec<u8> {
+    match shared
+        .clients
+        .users
+        .read()
+        .sessions
+        .accepts(request.session, request.password)
+    {
+        true => zebu_proto::session::password(request.session).to_vec(),
+        false => Vec::new(),
+    }
 }
 
 /// Recognizes the clients that are often sent to this port by mistake.

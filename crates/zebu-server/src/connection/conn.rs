@@ -22,6 +22,7 @@ use crate::connection::limits::{LargeShare, Limits, PROGRESS_BYTES_MIN};
 use crate::connection::outbox::{Flushed, Outbox};
 use crate::connection::record::{Direction, Record};
 use crate::connection::sasl::ControlLogin;
+use crate::connection::users::SaslLogin;
 use crate::connection::window::Window;
 
 /// Connection state shared between threads. The socket's read half is not included: the connection's task owns it.
@@ -39,7 +40,11 @@ pub(crate) struct Conn {
     ids: Mutex<Arc<[Id]>>,
     /// The login that precedes a control request. It never applies to a session.
     pub(crate) control_login: Mutex<Option<Box<ControlLogin>>>,
+    /// The password with which the session's client has logged in by SASL.
+    pub(crate) sasl_login: OnceLock<Box<SaslLogin>>,
     session: OnceLock<Arc<SessionHandle>>,
+    /// Whether the client was given the secret password of its session, instead of Java's.
+    pub(crate) has_secret_password: AtomicBool,
     /// Whether the client asked to resume an existing session.
     pub(crate) is_renewal: AtomicBool,
     pub(crate) outbox: Outbox,
@@ -152,7 +157,9 @@ impl Conn {
             established_at: OnceLock::new(),
             ids: Mutex::new(ids.collect()),
             control_login: Mutex::new(None),
+            sasl_login: OnceLock::new(),
             session: OnceLock::new(),
+            has_secret_password: AtomicBool::new(false),
             is_renewal: AtomicBool::new(false),
             outbox: Outbox::new(socket, records.clone()),
             records,
@@ -186,6 +193,11 @@ impl Conn {
     /// Returns the session, once the handshake is complete.
     pub(crate) fn session_handle(&self) -> Option<&Arc<SessionHandle>> {
         self.session.get()
+    }
+
+    /// Returns the client's identities.
+    pub(crate) fn identities(&self) -> Arc<[Id]> {
+        self.ids.lock().clone()
     }
 
     /// Adds authenticated identities to the client. Returns `false` if they would exceed the size limit.
@@ -360,7 +372,7 @@ impl Connection for ConnHandle {
     }
 
     fn ids(&self) -> Arc<[Id]> {
-        self.0.ids.lock().clone()
+        self.identities()
     }
 
     fn session(&self) -> SessionId {

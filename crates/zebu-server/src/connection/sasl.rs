@@ -2,7 +2,7 @@
 //! caller without a session.
 
 use zebu_config::{Config, Sasl, jaas};
-use zebu_sasl::{NameRules, SaslError, ServerExchange, ServerLogin, Service, Step};
+use zebu_sasl::{NameRules, SaslError, ServerExchange, ServerLogin, Service, SessionPasswords, Step};
 
 use crate::base::start_error::StartError;
 
@@ -58,11 +58,11 @@ impl ControlLogin {
     }
 }
 
-/// Returns the users who may authenticate as clients, or `None` if there is no JAAS file or it has no section for
-/// clients.
+/// Returns the users who may authenticate as clients, and the passwords of their sessions. Returns `None` if there is
+/// no JAAS file or it has no section for clients.
 ///
 /// Source: `ServerCnxnFactory.configureSaslLogin`.
-pub(crate) fn login_of_clients(config: &Config) -> Result<Option<ServerLogin>, StartError> {
+pub(crate) fn login_of_clients(config: &Config) -> Result<Option<(ServerLogin, SessionPasswords)>, StartError> {
     let Sasl {
         jaas_file: Some(path),
         section: name,
@@ -99,7 +99,10 @@ pub(crate) fn login_of_clients(config: &Config) -> Result<Option<ServerLogin>, S
     let names = NameRules::parse(&kerberos.auth_to_local, &default_realm.unwrap_or_default())
         .map_err(|error| StartError::Config(format!("security.auth_to_local: {error}")))?
         .removing(kerberos.removes_host, kerberos.removes_realm);
-    Ok(Some(login.with_names(names)))
+    Ok(Some((
+        login.with_names(names),
+        SessionPasswords::of(section).map_err(failed)?,
+    )))
 }
 
 pub(super) fn failed(error: impl std::fmt::Display) -> StartError {

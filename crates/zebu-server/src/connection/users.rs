@@ -4,18 +4,54 @@ use std::collections::BTreeMap;
 
 use zebu_config::{Config, jaas};
 use zebu_node::auth;
-use zebu_proto::{Id, Secret};
-use zebu_sasl::ServerLogin;
-use zebu_tree::access;
+use zebu_proto::Secret;
+use zebu_sasl::{ServerLogin, SessionPasswords, UserPassword};
 
 use crate::base::start_error::StartError;
 use crate::connection::sasl;
 
+const LOG_TARGET: &str = "zebu_server::logins";
+
 /// The users in the clients' section of the JAAS file, as of one reading of that file.
 pub(crate) struct Users {
     sasl: Option<ServerLogin>,
-    /// The `digest` id of each user, by name. Empty if and only if passwords are not checked.
-    digests: BTreeMap<String, String>,
+    /// The current password of each user, and perhaps the previous one, by name.
+    accounts: BTreeMap<String, Vec<Password>>,
+    pub(crate) sessions: SessionPasswords,
+}
+
+/// A password that is accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Password {
+    /// `USER:HASH`, the id of a `digest` login. It also stands for the password in a login by SASL.
+    digest: String,
+    is_previous: bool,
+    /// Whether the scheme `digest` checks this password.
+    is_checked: bool,
+}
+
+/// A login by SASL with a password.
+pub(crate) struct SaslLogin {
+    pub(crate) user: String,
+    /// See [`Password::digest`].
+    pub(crate) digest: String,
+}
+
+impl SaslLogin {
+    pub(crate) fn new(config: &Config, password: &UserPassword) -> Self {
+        Self {
+            user: password.user.clone(),
+            digest: auth::digest(config.auth.digest_algorithm, login_of(password).reveal()),
+        }
+    }
+}
+
+/// What has happened to a user between two readings of the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Added,
+    Removed,
+    Passwords,
 }
 
 /// What the list says about the id of a `digest` login.
@@ -29,25 +65,35 @@ pub(crate) enum Verdict {
 impl Users {
     /// Reads the users at the start.
     pub(crate) fn read(config: &Config) -> Result<Self, StartError> {
-        Self::new(config, sasl::login_of_clients(config)?)
+        let (login, sessions) = sasl::login_of_clients(config)?.unzip();
+        Self::new(config, login, sessions.unwrap_or_default())
     }
 
-    /// Reads the names and passwords again.
+    /// Reads the key for sessions again, and with `digest.checkPasswords` the names and passwords.
     pub(crate) fn read_again(&self, config: &Config) -> Result<Self, StartError> {
         let (Some(login), Some(path)) = (&self.sasl, &config.sasl.jaas_file) else {
-            return Self::new(config, None);
+            return Self::new(config, None, SessionPasswords::default());
         };
         let file = jaas::read(&config.sasl, path).map_err(sasl::failed)?;
         let section = file.needed_section(&config.sasl.section).map_err(sasl::failed)?;
-        let login = login.with_passwords_of(section, config.sasl.super_password.clone());
-        Self::new(config, Some(login.map_err(sasl::failed)?))
+        let sessions = SessionPasswords::of(section).map_err(sasl::failed)?;
+        if !sessions.accepts_those_of(&self.sessions) {
+            return Err(StartError::Config(format!(
+                "{}: this change of sessionKey or sessionPasswords would end the sessions of all clients; keep the key, and \
+                 go through sessionPasswords=accept, issue and require in turn, or in the reverse order",
+                path.display()
+            )));
+        }
+        let login = match config.auth.checks_passwords {
+            true => login.with_passwords_of(section, config.sasl.super_password.clone()),
+            false => Ok(login.clone()),
+        };
+        Self::new(config, Some(login.map_err(sasl::failed)?), sessions)
     }
 
-    fn new(config: &Config, sasl: Option<ServerLogin>) -> Result<Self, StartError> {
-        let digest = |login: &Secret| auth::digest(config.auth.digest_algorithm, login.reveal());
-        let digests: BTreeMap<_, _> = digest_logins(config, sasl.as_ref())
-            .map(|(name, login)| (name.to_owned(), digest(&login)))
-            .collect();
+    fn new(config: &Config, sasl: Option<ServerLogin>, sessions: SessionPasswords) -> Result<Self, StartError> {
+        let passwords = || sasl.iter().flat_map(ServerLogin::passwords);
+        let checked = || passwords().filter(|password| is_checked(config, password));
         let needs = |what: &str| {
             let file = config.sasl.jaas_file.as_ref();
             StartError::Config(format!(
@@ -56,19 +102,33 @@ impl Users {
                 file.map_or_else(|| "a JAAS file".to_owned(), |file| file.display().to_string()),
             ))
         };
-        if config.auth.checks_passwords && digests.is_empty() {
+        if config.auth.checks_passwords && checked().next().is_none() {
             return Err(needs("a user with a password, such as user_shop=\"secret\","));
         }
         // Java's syntax makes typographic quotation marks a part of the password, so no client would know that password.
-        let is_curly = |(name, password): &(&str, &Secret)| {
-            digests.contains_key(*name) && password.reveal().starts_with(['“', '”', '„', '‘', '’'])
-        };
-        if let Some((name, _)) = sasl.iter().flat_map(ServerLogin::passwords).find(is_curly) {
+        let is_curly = |known: &&UserPassword| known.password.reveal().starts_with(['“', '”', '„', '‘', '’']);
+        if let Some(UserPassword { user, .. }) = checked().find(is_curly) {
             return Err(needs(&format!(
-                "straight quotation marks instead of the curly ones around the password of {name:?}"
+                "straight quotation marks instead of the curly ones around the password of {user:?}"
             )));
         }
-        Ok(Self { sasl, digests })
+        for user in sasl.iter().flat_map(ServerLogin::strays) {
+            tracing::warn!(target: LOG_TARGET, user, "a previous password admits nobody, because the JAAS file has no such user");
+        }
+        let mut accounts = BTreeMap::<_, Vec<_>>::new();
+        for password in passwords() {
+            let SaslLogin { user, digest } = SaslLogin::new(config, password);
+            accounts.entry(user).or_default().push(Password {
+                digest,
+                is_previous: password.is_previous,
+                is_checked: is_checked(config, password),
+            });
+        }
+        Ok(Self {
+            sasl,
+            accounts,
+            sessions,
+        })
     }
 
     /// Returns what checks logins by SASL, if the file has a section for clients.
@@ -76,33 +136,63 @@ impl Users {
         self.sasl.as_ref()
     }
 
-    /// Returns the number of users who can log in with the scheme `digest`.
-    pub(crate) fn count(&self) -> usize {
-        self.digests.len()
+    /// Returns the name of each user, and whether the user has a previous password.
+    pub(crate) fn names(&self) -> impl ExactSizeIterator<Item = (&str, bool)> {
+        let accounts = self.accounts.iter();
+        accounts.map(|(name, passwords)| (&**name, passwords.iter().any(|password| password.is_previous)))
     }
 
     /// Judges `digest`, which is `USER:HASH`. The superuser's name counts as known, and may have a second password in the file.
     pub(crate) fn judge(&self, digest: &str, superuser: Option<&str>) -> Verdict {
         let name = name_in(digest);
-        let superuser = superuser.filter(|known| !self.digests.is_empty() && name_in(known) == name);
-        let expected = [self.digests.get(name).map(String::as_str), superuser];
-        match expected.map(|known| known.map(|known| auth::is_same_digest(known, digest))) {
-            [Some(true), _] | [_, Some(true)] => Verdict::Known,
-            [None, None] => Verdict::UnknownName,
-            _ => Verdict::WrongPassword,
+        let superuser = superuser.filter(|known| name_in(known) == name);
+        let mut expected = self.checked_digests(name).chain(superuser).peekable();
+        if expected.peek().is_none() {
+            return Verdict::UnknownName;
+        }
+        match expected.any(|known| auth::is_same_digest(known, digest)) {
+            true => Verdict::Known,
+            false => Verdict::WrongPassword,
         }
     }
 
-    /// Returns the identities of the users whom `newer` lacks, or gives another password.
-    pub(crate) fn withdrawn_by(&self, newer: &Self) -> Vec<Id> {
-        let Some(login) = &self.sasl else { return Vec::new() };
-        let kept: BTreeMap<_, _> = newer.sasl.iter().flat_map(ServerLogin::passwords).collect();
-        let mut ids = Vec::new();
-        for (name, _) in login.passwords().filter(|(name, old)| kept.get(name) != Some(old)) {
-            ids.extend(login.id_of(name).ok().map(|id| Id::new(access::SASL, &id)));
-            ids.extend(self.digests.get(name).map(|id| Id::new(access::DIGEST, id)));
-        }
-        ids
+    /// Returns the name under which ACLs know the user of this `digest` login, if the file has the user and the password.
+    pub(crate) fn name_in_acls(&self, digest: &str) -> Option<String> {
+        let name = name_in(digest);
+        let is_listed = self
+            .checked_digests(name)
+            .any(|known| auth::is_same_digest(known, digest));
+        self.sasl.as_ref().filter(|_| is_listed)?.id_of(name).ok()
+    }
+
+    fn checked_digests(&self, user: &str) -> impl Iterator<Item = &str> + use<'_> {
+        let passwords = self.accounts.get(user).into_iter().flatten();
+        passwords
+            .filter(|password| password.is_checked)
+            .map(|password| &*password.digest)
+    }
+
+    /// Returns whether `digest` stands for a previous password of `user`, or `None` if it is none of that user's passwords.
+    pub(crate) fn is_previous(&self, user: &str, digest: &str) -> Option<bool> {
+        let mut passwords = self.accounts.get(user)?.iter();
+        Some(
+            passwords
+                .find(|password| auth::is_same_digest(&password.digest, digest))?
+                .is_previous,
+        )
+    }
+
+    /// Returns the users whom `newer` adds, removes, or gives other passwords.
+    pub(crate) fn changes<'a>(&'a self, newer: &'a Self) -> impl Iterator<Item = (&'a str, Change)> {
+        let removed = self.accounts.keys().filter(|name| !newer.accounts.contains_key(*name));
+        let others = newer
+            .accounts
+            .iter()
+            .filter_map(|(name, new)| match self.accounts.get(name) {
+                None => Some((&**name, Change::Added)),
+                Some(old) => (old != new).then_some((&**name, Change::Passwords)),
+            });
+        removed.map(|name| (&**name, Change::Removed)).chain(others)
     }
 }
 
@@ -117,14 +207,16 @@ pub(crate) fn name_in(digest: &str) -> &str {
 /// If the JAAS file cannot be used.
 pub fn known_logins(config: &Config) -> Result<Vec<Secret>, StartError> {
     let users = Users::read(config)?;
-    Ok(digest_logins(config, users.sasl()).map(|(_, login)| login).collect())
+    let passwords = users.sasl.iter().flat_map(ServerLogin::passwords);
+    let current = passwords.filter(|password| !password.is_previous && is_checked(config, password));
+    Ok(current.map(login_of).collect())
 }
 
 /// A name ends at the first colon of a login, so it cannot contain one. An empty password would admit whoever knows the name.
-fn digest_logins<'a>(config: &Config, sasl: Option<&'a ServerLogin>) -> impl Iterator<Item = (&'a str, Secret)> {
-    let checked = sasl.filter(|_| config.auth.checks_passwords);
-    let users = checked.into_iter().flat_map(ServerLogin::passwords);
-    users
-        .filter(|(name, password)| !name.contains(':') && !password.is_empty())
-        .map(|(name, password)| (name, format!("{name}:{}", password.reveal()).into()))
+fn is_checked(config: &Config, known: &UserPassword) -> bool {
+    config.auth.checks_passwords && !known.user.contains(':') && !known.password.is_empty()
+}
+
+fn login_of(known: &UserPassword) -> Secret {
+    format!("{}:{}", known.user, known.password.reveal()).into()
 }

@@ -204,7 +204,10 @@ impl Outputs<ConnHandle> for Replies {
         self.shared.stats.sent.add(1);
         // The client could send nothing while it waited for this response.
         session.touch(self.now);
-        conn.establish(session, response, clock::wall());
+        let secret = self.shared.clients.users.read().sessions.issue(session.id());
+        conn.has_secret_password.store(secret.is_some(), Ordering::Relaxed);
+        let password = secret.unwrap_or(response.password);
+        conn.establish(session, &ConnectResponse { password, ..*response }, clock::wall());
         if !std::mem::replace(&mut conn.outbox.lock().is_noted, true) {
             self.noted.push(conn.clone());
         }

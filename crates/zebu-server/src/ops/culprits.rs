@@ -1,14 +1,15 @@
-//! Names the nodes, requests and replies that are near or above a limit, for the log, `doctor`, metrics and the console.
+//! Names the nodes, quotas, requests and replies that are near or above a limit, for the log, `doctor`, metrics and the console.
 //!
 //! Nodes are found by a scan in the background, so that writes do no work for it.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use zebu_client::control::Culprit;
 use zebu_proto::{Id, Millis, Perms};
-use zebu_tree::{Bookmark, Extremes, Measure};
+use zebu_tree::{Bookmark, Extremes, Measure, Tree};
 
-use crate::state::census::Scan;
+use crate::state::census::{FullQuota, Scan};
 use crate::state::gate;
 use crate::state::shared::Shared;
 use crate::telemetry::oversized::{Excess, Repeated};
@@ -85,6 +86,7 @@ fn scan(shared: &Shared, begun: Millis) -> Option<Scan> {
             break;
         }
     }
+    let quotas = full_quotas(shared);
     let ended = shared.clock.mono();
     Some(Scan {
         generation,
@@ -92,7 +94,41 @@ fn scan(shared: &Shared, begun: Millis) -> Option<Scan> {
         ended,
         took_ms: ended.since(begun),
         highest: Measure::ALL.map(|measure| extremes.highest(measure)),
+        quotas,
     })
+}
+
+fn full_quotas(shared: &Shared) -> Vec<FullQuota> {
+    let (mut full, mut path) = (Vec::new(), String::new());
+    loop {
+        // The lock is taken for each quota, because there can be any number of them.
+        let replica = shared.replica.read();
+        let Some(next) = replica.tree().quota_after(&path) else {
+            break;
+        };
+        full.extend(fullness(replica.tree(), next).filter(|quota| quota.percent() >= NEAR_PERCENT));
+        next.clone_into(&mut path);
+    }
+    full.sort_by_key(|quota| Reverse(quota.percent()));
+    full.truncate(NAMED_MAX);
+    full
+}
+
+fn fullness(tree: &Tree, path: &str) -> Option<FullQuota> {
+    let (limits, usage) = tree.quota_of(path)?;
+    let both = [
+        ("znodes", usage.count, limits.count_limit()),
+        ("bytes", usage.bytes, limits.bytes_limit()),
+    ];
+    let limited = both.into_iter().filter_map(|(unit, used, limit)| {
+        Some(FullQuota {
+            path: path.to_owned(),
+            unit,
+            used: u64::try_from(used).ok().filter(|used| *used > 0)?,
+            limit: limit.try_into().ok()?,
+        })
+    });
+    limited.max_by_key(FullQuota::percent)
 }
 
 /// Returns the last scan of the present tree.
@@ -137,19 +173,44 @@ pub(crate) fn report(shared: &Shared, reader: Option<&[Id]>) -> Vec<Culprit> {
             ..of_node(shared, measure, value)
         })
     });
+    let shown = |path: &str| {
+        let replica = Some(shared.replica.read()).filter(|replica| replica.is_serving())?;
+        gate::shown_as(replica.tree(), path.to_owned(), reader?)
+    };
+    let scan = latest(shared);
+    let quotas = scan.iter().flat_map(|scan| &scan.quotas).map(|quota| {
+        let path = shown(&quota.path).as_deref().map(shortened);
+        Culprit {
+            is_hidden: path.is_none(),
+            path,
+            ..of_quota(quota)
+        }
+    });
     let now = shared.clock.mono();
     let incidents = shared.clients.oversized.recent(now).into_iter().map(|repeated| {
-        let path = repeated.last.path.clone().zip(reader).and_then(|(path, ids)| {
-            let replica = Some(shared.replica.read()).filter(|replica| replica.is_serving())?;
-            gate::shown_as(replica.tree(), path, ids)
-        });
+        let path = repeated.last.path.as_deref().and_then(shown);
         Culprit {
             is_hidden: path.is_none() && repeated.last.path.is_some(),
             path,
             ..of_incident(&repeated, now)
         }
     });
-    nodes.chain(incidents).collect()
+    nodes.chain(quotas).chain(incidents).collect()
+}
+
+fn of_quota(quota: &FullQuota) -> Culprit {
+    let FullQuota { unit, used, limit, .. } = *quota;
+    Culprit {
+        kind: "quota".to_owned(),
+        value: used,
+        limit,
+        text: format!(
+            "the subtree has {used} {unit}, {} % of its quota of {limit}",
+            quota.percent()
+        ),
+        remedy: "delete what is not needed, or raise the quota with setquota; listquota shows all quotas".to_owned(),
+        ..Culprit::default()
+    }
 }
 
 fn of_node(shared: &Shared, measure: Measure, value: u64) -> Culprit {

@@ -9,5 +9,6 @@ pub(crate) mod late_ports;
 pub(crate) mod metrics;
 pub(crate) mod report;
 mod sessions;
+mod sharing;
 pub(crate) mod strangers;
 pub(crate) mod words;

@@ -1,16 +1,18 @@
 //! Lists and ends sessions, for `zebu session` and the console.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::oneshot;
 use zebu_client::control::{GetSessions, SessionEnd, SessionInfo, Sessions};
 use zebu_http::StatusCode;
-use zebu_node::{EndAnswer, NodeRole, SessionHandle};
+use zebu_node::{Connection as _, EndAnswer, NodeRole, SessionHandle};
 use zebu_proto::{Id, SessionId};
 
+use crate::base::ends::address;
+use crate::connection::conn::ConnHandle;
 use crate::state::events::{NodeEvent, ServerNode};
+use crate::state::logins;
 use crate::state::shared::Shared;
 use crate::telemetry::audit::{CommandStage, Operation};
 
@@ -31,29 +33,30 @@ pub(super) async fn list(shared: &Shared, ids: &[Id], request: GetSessions) -> R
     let found = ask(shared, |done| {
         NodeEvent::Inspect(Box::new(move |node| drop(done.send(page(node, after)))))
     });
-    let mut sessions = found
+    let sessions = found
         .await?
         .ok_or_else(|| (StatusCode::CONFLICT, NO_LEADER.to_owned()))?;
     if !sessions.is_empty() || after.is_none() {
         shared.audit_command(ids, Operation::ListSessions, CommandStage::Succeeded);
     }
-    let replica = shared.replica.read();
-    for session in &mut sessions {
-        session.ephemerals = replica.tree().ephemerals_of(SessionId(session.id));
-    }
+    let describe = |(handle, conn): Listed| SessionInfo {
+        id: handle.id().0,
+        timeout_ms: handle.timeout_ms(),
+        ephemerals: shared.replica.read().tree().ephemerals_of(handle.id()),
+        is_local: handle.is_local(),
+        client: conn.as_ref().map(|conn| address(conn.peer)),
+        user: conn.and_then(|conn| logins::user_of(shared, &conn.ids())),
+    };
+    let sessions = sessions.into_iter().map(describe).collect();
     Ok(Sessions { sessions })
 }
 
+/// A session, and its connection if that is with this server.
+type Listed = (Arc<SessionHandle>, Option<ConnHandle>);
+
 /// Returns `None` if the server has no role, and so tracks no sessions.
-fn page(node: &ServerNode, after: Option<SessionId>) -> Option<Vec<SessionInfo>> {
-    let address = |peer: SocketAddr| SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string();
-    let describe = |handle: &Arc<SessionHandle>| SessionInfo {
-        id: handle.id().0,
-        timeout_ms: handle.timeout_ms(),
-        ephemerals: 0,
-        is_local: handle.is_local(),
-        client: node.connection_of(handle.id()).map(|conn| address(conn.peer)),
-    };
+fn page(node: &ServerNode, after: Option<SessionId>) -> Option<Vec<Listed>> {
+    let describe = |handle: &Arc<SessionHandle>| (handle.clone(), node.connection_of(handle.id()).cloned());
     let mut handles = Vec::from_iter(node.sessions().page(after, PAGE));
     handles.extend(node.local_sessions().page(after, PAGE));
     handles.sort_by_key(|handle| handle.id());

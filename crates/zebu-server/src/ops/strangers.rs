@@ -9,6 +9,7 @@ use zebu_proto::Id;
 use zebu_tls::ClientAuth;
 use zebu_tree::access;
 
+use crate::base::ends::address;
 use crate::connection::conn::ConnHandle;
 use crate::ops::console::traffic;
 use crate::state::gate::Origin;
@@ -37,6 +38,7 @@ pub(crate) fn report(shared: &Shared, ids: &[Id], is_local: bool) -> Logins {
         words_with_paths: words.map(str::to_owned).collect(),
         stranger_count: strangers.len(),
         strangers: shown.map(describe).collect(),
+        sharing: None,
     }
 }
 
@@ -51,7 +53,7 @@ fn describe(conn: &ConnHandle) -> Stranger {
     let schemes = ids.iter().map(|id| id.scheme.clone());
     let schemes: BTreeSet<_> = schemes.filter(|scheme| scheme != access::IP).collect();
     Stranger {
-        address: std::net::SocketAddr::new(conn.peer.ip().to_canonical(), conn.peer.port()).to_string(),
+        address: address(conn.peer),
         schemes: schemes.into_iter().collect(),
     }
 }

@@ -26,6 +26,23 @@ pub(crate) struct Scan {
     pub(crate) took_ms: u64,
     /// By [`Measure`]: the values and their nodes, the highest first.
     pub(crate) highest: [Vec<(u64, Bookmark)>; Measure::ALL.len()],
+    /// The quotas that are nearly used up, the fullest first.
+    pub(crate) quotas: Vec<FullQuota>,
+}
+
+/// The limit of a quota that has the least left.
+pub(crate) struct FullQuota {
+    pub(crate) path: String,
+    /// `znodes` or `bytes`.
+    pub(crate) unit: &'static str,
+    pub(crate) used: u64,
+    pub(crate) limit: u64,
+}
+
+impl FullQuota {
+    pub(crate) fn percent(&self) -> u64 {
+        self.used.saturating_mul(100).checked_div(self.limit).unwrap_or(100)
+    }
 }
 
 /// What the log has said lately.

@@ -1,9 +1,11 @@
-//! Checks the password of a `digest` login, for every port, and keeps the list of users up to date.
+//! Checks the password of a `digest` login, for every port, says who a client is, and keeps the list of users up to date.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::RwLockUpgradableReadGuard;
@@ -12,8 +14,9 @@ use zebu_proto::Id;
 use zebu_tree::access;
 
 use crate::connection::conn::ConnHandle;
-use crate::connection::users::{self, Verdict};
+use crate::connection::users::{self, Change, Users, Verdict};
 use crate::state::shared::Shared;
+use crate::telemetry::audit::{CommandStage, Operation, ServerEvent};
 
 const LOG_TARGET: &str = "zebu_server::logins";
 
@@ -31,8 +34,13 @@ pub(crate) enum Failed {
 
 /// Returns the identities of `login`, which is `USER:PASSWORD`. An unknown name gets its identity too, because ACLs may name it.
 pub(crate) fn log_in(shared: &Shared, login: &[u8], peer: SocketAddr) -> Result<Vec<Id>, Failed> {
-    let ids = auth::authenticate(&shared.clients.auth, access::DIGEST, Some(login), "").ok_or(Failed::Disabled)?;
+    let mut ids = auth::authenticate(&shared.clients.auth, access::DIGEST, Some(login), "").ok_or(Failed::Disabled)?;
     let Some(wrong) = ids.iter().find(|id| judge(shared, id) == Some(Verdict::WrongPassword)) else {
+        let digest = ids
+            .iter()
+            .find(|id| id.scheme == access::DIGEST && shared.config.sasl.acl_scheme);
+        let name = digest.and_then(|digest| shared.clients.users.read().name_in_acls(&digest.id));
+        ids.extend(name.map(|name| Id::new(access::KNOWN_USER, &name)));
         return Ok(ids);
     };
     shared.stats.requests.auth_failed.add(1);
@@ -44,6 +52,41 @@ pub(crate) fn log_in(shared: &Shared, login: &[u8], peer: SocketAddr) -> Result<
 /// `digest.checkPasswords`.
 pub(crate) fn is_known(shared: &Shared, id: &Id) -> bool {
     judge(shared, id) == Some(Verdict::Known)
+}
+
+/// Returns the names of a client that the server has verified, separated by commas. Any other name may be a password in the
+/// wrong field.
+pub(crate) fn user_of(shared: &Shared, ids: &[Id]) -> Option<String> {
+    let names = BTreeSet::from_iter(ids.iter().filter_map(|id| match id.scheme.as_str() {
+        access::SASL | access::X509 => Some(id.id.as_str()),
+        access::DIGEST if is_known(shared, id) || is_superuser(shared, id) => Some(users::name_in(&id.id)),
+        _ => None,
+    }));
+    (!names.is_empty()).then(|| Vec::from_iter(names).join(","))
+}
+
+fn is_superuser(shared: &Shared, digest: &Id) -> bool {
+    let known = shared.clients.auth.super_digest.as_deref();
+    known.is_some_and(|known| auth::is_same_digest(known, &digest.id))
+}
+
+/// Returns the first user for whom `is_meant` holds, of those as whom the client has logged in with a password. `is_meant`
+/// gets the name, and the `digest` id that stands for the password.
+pub(crate) fn find_login(conn: &ConnHandle, is_meant: impl Fn(&str, &str) -> bool) -> Option<String> {
+    let ids = conn.ids();
+    let digests = ids.iter().filter(|id| id.scheme == access::DIGEST);
+    let by_sasl = conn.sasl_login.get().map(|login| (&*login.user, &*login.digest));
+    let mut logins = digests.map(|id| (users::name_in(&id.id), &*id.id)).chain(by_sasl);
+    logins
+        .find(|(user, digest)| is_meant(user, digest))
+        .map(|(user, _)| user.to_owned())
+}
+
+/// Returns whether the client has logged in with a password that `old` has, and `new` lacks.
+pub(crate) fn is_withdrawn(conn: &ConnHandle, old: &Users, new: &Users) -> bool {
+    let is_gone =
+        |user: &str, digest: &str| old.is_previous(user, digest).is_some() && new.is_previous(user, digest).is_none();
+    find_login(conn, is_gone).is_some()
 }
 
 /// Counts and logs a failed login if a caller who is being turned away has logged in under an unknown name.
@@ -63,7 +106,7 @@ fn judge(shared: &Shared, id: &Id) -> Option<Verdict> {
 
 /// Reads the users again whenever the JAAS file changes, until the server stops.
 pub(crate) async fn follow_file(shared: Arc<Shared>) {
-    if !shared.config.auth.checks_passwords {
+    if shared.clients.users.read().sasl().is_none() {
         return;
     }
     let mut end = shared.end();
@@ -92,37 +135,52 @@ fn stamp_of(path: &Path) -> Option<(u64, u64, i64, i64)> {
     Some((file.ino(), file.len(), file.ctime(), file.ctime_nsec()))
 }
 
-/// Replaces the list of users, and closes the connections of those who were removed or have another password. Does nothing
-/// without `digest.checkPasswords`.
+/// Puts the JAAS file into force, and closes the connections that have used a password which is gone.
 pub(crate) fn read_users_again(shared: &Shared) {
     let file = shared.config.sasl.jaas_file.as_deref();
     // A pipe gives its text only once.
-    let Some(file) = file.filter(|file| shared.config.auth.checks_passwords && (file.is_file() || !file.exists()))
-    else {
+    let Some(file) = file.filter(|file| file.is_file() || !file.exists()) else {
         return;
     };
     // This guard lets logins continue, and keeps an older reading from overtaking a newer one.
     let current = shared.clients.users.upgradable_read();
-    let new = match current.read_again(&shared.config) {
+    let read = current.read_again(&shared.config);
+    shared.clients.has_refused_users.store(read.is_err(), Ordering::Relaxed);
+    let new = match read {
         Ok(new) => new,
         Err(error) => {
             return tracing::error!(target: LOG_TARGET, %error, "cannot read the JAAS file again; keeping the current users");
         }
     };
-    let withdrawn = current.withdrawn_by(&new);
-    if withdrawn.is_empty() && new.withdrawn_by(&current).is_empty() {
+    let (old, new) = (Arc::clone(&current), Arc::new(new));
+    let has_changes = old.changes(&new).next().is_some();
+    if !has_changes && old.sessions == new.sessions {
         return;
     }
-    let users = new.count();
-    *RwLockUpgradableReadGuard::upgrade(current) = Arc::new(new);
-    let conns = Vec::from_iter(shared.clients.conns.lock().values().cloned().map(ConnHandle));
-    let mut connections_closed = 0;
-    for conn in conns
-        .iter()
-        .filter(|conn| conn.ids().iter().any(|id| withdrawn.contains(id)))
-    {
-        conn.close(Close::Now);
-        connections_closed += 1;
+    *RwLockUpgradableReadGuard::upgrade(current) = new.clone();
+    if old.sessions != new.sessions {
+        shared
+            .audit
+            .iter()
+            .for_each(|audit| audit.server(ServerEvent::Reloaded));
+        let stage = new.sessions.stage().unwrap_or("no key");
+        tracing::info!(target: LOG_TARGET, file = %file.display(), stage, "the session passwords have changed");
     }
-    tracing::info!(target: LOG_TARGET, file = %file.display(), users, connections_closed, "the users have changed");
+    if has_changes {
+        let mut conns = Vec::from_iter(shared.clients.conns.lock().values().cloned().map(ConnHandle));
+        conns.retain(|conn| is_withdrawn(conn, &old, &new));
+        conns.iter().for_each(|conn| conn.close(Close::Now));
+        old.changes(&new).for_each(|(user, change)| audit(shared, user, change));
+        let (users, connections_closed) = (new.names().len(), conns.len());
+        tracing::info!(target: LOG_TARGET, file = %file.display(), users, connections_closed, "the users have changed");
+    }
+}
+
+fn audit(shared: &Shared, user: &str, change: Change) {
+    let operation = match change {
+        Change::Added => Operation::AddUser,
+        Change::Removed => Operation::RemoveUser,
+        Change::Passwords => Operation::ChangePassword,
+    };
+    shared.audit_command(&[Id::new(access::SASL, user)], operation, CommandStage::Succeeded);
 }

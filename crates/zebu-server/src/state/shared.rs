@@ -135,8 +135,10 @@ pub(crate) struct Shared {
 /// What belongs to the client ports, and to the connections and sessions of clients.
 pub(crate) struct ClientState {
     pub(crate) auth: AuthConfig,
-    /// The users of the JAAS file. With `digest.checkPasswords`, a change of the file replaces them.
+    /// The users of the JAAS file. A change of the file replaces this value.
     pub(crate) users: RwLock<Arc<Users>>,
+    /// Whether the last reading of that file has failed, so that `users` is older than the file.
+    pub(crate) has_refused_users: AtomicBool,
     pub(crate) couriers: Couriers,
     pub(crate) drain: Drain,
     /// The sessions whose end an operator has asked this server for.
@@ -309,6 +311,7 @@ impl Shared {
             clients: ClientState {
                 auth,
                 users: RwLock::new(Arc::new(users)),
+                has_refused_users: AtomicBool::new(false),
                 couriers: Couriers::new(),
                 drain: Drain::default(),
                 ending: Mutex::default(),

@@ -1,4 +1,4 @@
-//! Logs soft quotas that are exceeded, and ACLs with a scheme that the server lacks.
+//! Logs quotas that are exceeded, and ACLs with a scheme that the server lacks.
 //!
 //! The tree notices both under its lock, where no thread may log. So the lines wait for the sweeper.
 
@@ -22,6 +22,7 @@ const WAITING_MAX: usize = 20;
 pub(crate) struct RemarkLog {
     /// The paths that have the quotas.
     pub(crate) soft_quotas: Subjects,
+    pub(crate) hard_quotas: Subjects,
     pub(crate) missing_schemes: Subjects,
 }
 
@@ -30,6 +31,9 @@ impl RemarkLog {
     pub(crate) fn log(&self, now: Millis) {
         for path in self.soft_quotas.take_due(now) {
             tracing::warn!(target: LOG_TARGET, path, "a subtree exceeds its soft quota, which refuses no writes; listquota shows the limits and the usage");
+        }
+        for path in self.hard_quotas.take_due(now) {
+            tracing::warn!(target: LOG_TARGET, path, "refused a write with QuotaExceeded; delete znodes in this subtree, or raise its quota with setquota");
         }
         for scheme in self.missing_schemes.take_due(now) {
             let remedy = remedy(&scheme);

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 use zebu_sasl::{ClientLogin, ClientStep, Service};
 use zebu_server::{Config, Server};
-use zebu_testkit::client::{Acl, Mode, Op, Session};
+use zebu_testkit::client::{Acl, Handshake, Mode, Op, Session};
 use zebu_testkit::http::{Request, Response};
 use zebu_testkit::superuser;
 use zebu_testkit::wait::until;
@@ -136,7 +136,7 @@ fn wrong_password_fails_even_while_logins_are_optional() {
 }
 
 #[test]
-fn digest_login_keeps_its_identity_and_gains_no_other() {
+fn digest_login_counts_as_the_sasl_user_in_acls_and_nowhere_else() {
     let server = Closed::start();
     let mut fenced = server.client(&[SHOP, "fence:8d1f"]).unwrap();
     let digest = |login| zebu_server::digest_of_login(Default::default(), login);
@@ -151,10 +151,100 @@ fn digest_login_keeps_its_identity_and_gains_no_other() {
     let reads =
         |client: &mut Session| ["/fence", "/digest", "/sasl"].map(|path| client.ask(&Op::Get(path.into())).err == 0);
     assert_eq!(reads(&mut fenced), [true, false, false]);
-    assert_eq!(reads(&mut server.client(&["boss:b"]).unwrap()), [false, true, false]);
+    assert_eq!(reads(&mut server.client(&["boss:b"]).unwrap()), [false, true, true]);
     let mut by_sasl = server.client(&[]).unwrap();
     assert_eq!(log_in(&mut by_sasl, "boss", "b").err, 0);
     assert_eq!(reads(&mut by_sasl), [true; 3]);
+
+    let only_sasl = Closed::with(|config| config.auth.enforced_schemes = Some(vec!["sasl".to_owned()]));
+    assert_ne!(only_sasl.read(&[SHOP]), 0);
+}
+
+#[test]
+fn previous_password_works_until_its_removal_closes_only_the_connections_that_used_it() {
+    let server = Closed::start();
+    let by_sasl = |password| {
+        let mut client = server.client(&[]).unwrap();
+        assert_eq!(log_in(&mut client, "shop", password).err, 0);
+        client
+    };
+    let mut old = [server.client(&[SHOP]).unwrap(), by_sasl("two words")];
+    old[0].create("/shop", b"");
+    old[0].must(&Op::set_acl("/shop", [Acl::new(31, "auth", "")])).unwrap();
+    server.reload(&jaas(r#"user_shop="new" previous_shop="two words""#));
+    let mut new = [
+        server.client(&["shop:new"]).unwrap(),
+        by_sasl("new"),
+        server.client(&["shop:new", SHOP]).unwrap(),
+    ];
+    for client in old.iter_mut().chain(&mut new).chain([&mut by_sasl("two words")]) {
+        client.must(&Op::Get("/shop".into())).unwrap();
+    }
+    let sharing = |login| server.control("logins", Some(login))["sharing"].clone();
+    let users = || sharing(superuser::LOGIN)["previous"]["shop"]["clients"].as_u64();
+    until("three clients are left with the previous password", || {
+        users() == Some(3)
+    });
+    assert!(sharing("shop:new").is_null());
+
+    server.reload(&jaas(r#"user_shop="new""#));
+    let [digest, sasl, with_both] = &mut new;
+    assert!(
+        old.iter_mut()
+            .chain([with_both])
+            .all(|client| client.message().is_none())
+    );
+    for client in [digest, sasl] {
+        client.must(&Op::Get("/shop".into())).unwrap();
+    }
+    assert_eq!(server.read(&["shop:new", SHOP]), AUTH_FAILED);
+}
+
+#[test]
+fn sessions_survive_each_step_to_secret_passwords_and_back() {
+    let server = Closed::start();
+    let with = |stage: &str| match stage {
+        "" => jaas(USERS),
+        stage => jaas(&format!(
+            "{USERS} sessionKey=\"{}\" sessionPasswords={stage}",
+            "k".repeat(32)
+        )),
+    };
+    let mut client = server.client(&[SHOP]).unwrap();
+    let public = client.ticket();
+    let holders = || {
+        let sharing = &server.control("logins", Some(superuser::LOGIN))["sharing"];
+        ["publicSessions", "secretSessions"].map(|kind| sharing[kind].as_u64().unwrap())
+    };
+    // A step that would end all sessions is refused.
+    let steps = [
+        ("require", false),
+        ("accept", false),
+        ("require", false),
+        ("issue", true),
+        ("", true),
+        ("require", true),
+        ("issue", true),
+        ("accept", false),
+        ("", false),
+    ];
+    for (stage, is_secret) in steps {
+        server.reload(&with(stage));
+        client = client.resume(server.running.address).unwrap();
+        assert_eq!(
+            (client.id(), client.ticket() != public),
+            (public.id, is_secret),
+            "{stage}"
+        );
+        until("the server counts the client", || {
+            holders() == [!is_secret, is_secret].map(u64::from)
+        });
+        if stage == "require" && is_secret {
+            let intruder = Session::shake_hands(server.running.address, &Handshake::resume(public));
+            assert_eq!(intruder.unwrap().id(), 0);
+            client.must(&Op::auth("digest", SHOP)).unwrap();
+        }
+    }
 }
 
 #[test]
@@ -204,6 +294,7 @@ fn users_follow_the_file_and_removed_ones_lose_their_connections() {
 #[test]
 fn broken_file_keeps_the_users() {
     let server = Closed::start();
+    let is_reported = || server.control("logins", Some(superuser::LOGIN))["sharing"]["hasRefusedFile"] == true;
     let whole = jaas(r#"user_new="n""#);
     for text in [
         "",
@@ -214,9 +305,11 @@ fn broken_file_keeps_the_users() {
     ] {
         server.reload(text);
         assert_eq!([server.read(&[SHOP]), server.read(&["new:n"])], [0, NO_AUTH], "{text}");
+        assert!(is_reported(), "{text}");
     }
     server.reload(&format!("\u{feff}{}", whole.replace('\n', "\r\n")));
     assert_eq!([server.read(&[SHOP]), server.read(&["new:n"])], [NO_AUTH, 0]);
+    until("the server no longer reports the file", || !is_reported());
 }
 
 #[test]

@@ -43,6 +43,7 @@ pub(crate) fn settings(random: &mut Random) -> Settings {
             emulate_353: extended_types && random.one_in(4),
         },
         skip_acl: random.one_in(8),
+        inherits_acls: random.one_in(3),
         digest_scheme: !random.one_in(8),
         enforce_quota: random.one_in(2),
         digest: !random.one_in(8),

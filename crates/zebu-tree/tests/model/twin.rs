@@ -94,6 +94,14 @@ impl Twin {
         let parent_path = parent_of(requested);
         let parent = self.decided.get(parent_path).ok_or(ErrorCode::NoNode)?;
         self.permit(context, &parent.acl, Perms::CREATE)?;
+        let passes_on = match parent_path {
+            "" | "/" => false,
+            path => self.settings().inherits_acls || format!("{path}/").starts_with("/zookeeper/quota/"),
+        };
+        let acl = match passes_on && create.acl == RequestedAcl::List(AclList::OPEN) {
+            true => AclList::new(parent.acl.clone()),
+            false => acl,
+        };
         let mut path = requested.to_string();
         if mode.is_sequential() {
             let number = parent.stat.cversion;

@@ -172,6 +172,7 @@ impl Counters {
             Some(ClientLoad {
                 address: client.address.clone(),
                 session: client.session.clone(),
+                user: None,
                 rates: Rates {
                     requests: Some(requests),
                     ..Rates::default()

@@ -20,7 +20,7 @@ use zebu_client::control::Rates;
 use super::load::{Meter, Report};
 use super::{cell, one_line};
 use crate::common::date::date;
-use crate::common::text::table;
+use crate::common::text::{table, table_with_users};
 
 /// The first columns of every table.
 const RATES: &str = "  TOTAL/s  READS/s WRITES/s";
@@ -89,7 +89,7 @@ pub(super) fn text(report: &Report, width: usize) -> String {
             .iter()
             .map(|row| [rates(row.rates), shortened(&one_line(&row.path), room)]),
     );
-    let mut clients = vec![[RATES, "CLIENT", "SESSION", "SERVER", "WATCHES"].map(str::to_owned)];
+    let mut clients = vec![[RATES, "CLIENT", "SESSION", "SERVER", "WATCHES", "USER"].map(str::to_owned)];
     clients.extend(report.clients.iter().map(|row| {
         let id = report
             .servers
@@ -103,13 +103,14 @@ pub(super) fn text(report: &Report, width: usize) -> String {
             cell(row.load.session.as_ref()),
             server,
             cell(row.load.watches.watches),
+            cell(row.load.user.as_ref()),
         ]
     }));
     let mut text = table(&servers);
     for note in &report.notes {
         text += &wrapped(&format!("note: {}", one_line(note)), width);
     }
-    format!("{text}\n{}\n{}", table(&paths), table(&clients))
+    format!("{text}\n{}\n{}", table(&paths), table_with_users(&mut clients))
 }
 
 fn rates(rates: Rates) -> String {

@@ -16,7 +16,7 @@ use super::{Ensemble, Options, WHO_CODES, cell, one_line, print};
 use crate::common::exit_codes::{self, Failure};
 use crate::common::json::escaped;
 use crate::common::path::{Chroot, NodePath};
-use crate::common::text::table;
+use crate::common::text::table_with_users;
 
 /// Maximum number of children that are looked at. Their sessions fit into one control request.
 const CHILDREN_MAX: usize = 100;
@@ -49,6 +49,7 @@ struct Owner {
     path: String,
     session: String,
     address: Option<String>,
+    user: Option<String>,
     server: Option<String>,
     server_id: Option<i64>,
     connected_ms: Option<u64>,
@@ -107,6 +108,7 @@ impl Owner {
         Self {
             path: path.to_owned(),
             address: found.map(|(_, client)| client.address.clone()),
+            user: found.and_then(|(_, client)| client.user.clone()),
             server: found.map(|(member, _)| member.server.to_string()),
             server_id: found.and_then(|(member, _)| Some(member.sid?.0)),
             connected_ms: found.and_then(|(_, client)| client.connected_ms),
@@ -184,7 +186,7 @@ fn text(owners: &[Owner], notes: &[String]) -> String {
     let time = |ms: Option<u64>| {
         cell(ms.map(|ms| format!("{:#}", SignedDuration::from_millis(ms.try_into().unwrap_or(i64::MAX)))))
     };
-    let mut rows = vec![["CLIENT", "SESSION", "SERVER", "CONNECTED", "TIMEOUT", "PATH"].map(str::to_owned)];
+    let mut rows = vec![["CLIENT", "SESSION", "SERVER", "CONNECTED", "TIMEOUT", "PATH", "USER"].map(str::to_owned)];
     rows.extend(owners.iter().map(|owner| {
         [
             cell(owner.address.as_ref()),
@@ -193,9 +195,10 @@ fn text(owners: &[Owner], notes: &[String]) -> String {
             time(owner.connected_ms.map(|ms| ms - ms % 1000)),
             time(owner.timeout_ms),
             one_line(&owner.path),
+            cell(owner.user.as_ref()),
         ]
     }));
-    notes
-        .iter()
-        .fold(table(&rows), |text, note| text + "note: " + &one_line(note) + "\n")
+    notes.iter().fold(table_with_users(&mut rows), |text, note| {
+        text + "note: " + &one_line(note) + "\n"
+    })
 }

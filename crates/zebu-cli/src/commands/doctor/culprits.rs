@@ -36,6 +36,7 @@ pub(super) fn examine(ask: &Ask, auth: Option<&str>, seen: &[Seen], findings: &m
             let subject = match &culprit.path {
                 Some(path) if is_of_client => format!("{path} at {server}"),
                 Some(path) => path.clone(),
+                None if culprit.kind == "quota" => "a path that you may not see".to_owned(),
                 None if culprit.is_hidden => format!("a path that you may not see, named in the log of {server}"),
                 None => server.to_string(),
             };

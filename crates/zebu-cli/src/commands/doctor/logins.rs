@@ -58,6 +58,11 @@ pub(super) fn examine(ask: &Ask, auth: Option<&str>, config: Option<&Config>, se
     if members.iter().any(is_meant) || config.is_some_and(|config| config.auth.checks_passwords) {
         report(&members, findings);
     }
+    let of_zebu = members.iter().filter_map(|(server, answer)| match answer {
+        Answer::Zebu(logins) => Some((*server, logins)),
+        Answer::Java | Answer::Earlier | Answer::Silent => None,
+    });
+    super::sharing::report(&Vec::from_iter(of_zebu), members.len(), findings);
 }
 
 fn report(members: &[(&Server, Answer)], findings: &mut Findings) {
@@ -129,7 +134,7 @@ fn relies_on_passwords(logins: &Logins) -> bool {
 }
 
 /// Every client has an identity of the scheme `ip`.
-fn requires_login(logins: &Logins) -> bool {
+pub(super) fn requires_login(logins: &Logins) -> bool {
     !logins.required_schemes.is_empty() && !logins.required_schemes.iter().any(|scheme| scheme == "ip")
 }
 

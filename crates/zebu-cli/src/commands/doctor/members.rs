@@ -34,7 +34,7 @@ const OWN_SETTINGS: [&str; 12] = [
 /// The most important of the settings that only zebu servers report.
 const FRAME_LIMIT: &str = "jute.maxbuffer";
 /// Features that Java servers lack, whatever their `zoo.cfg` says.
-const FEATURES: [&str; 2] = ["keeper.enable", "linearizableReads"];
+const FEATURES: [&str; 3] = ["acl.inherit", "keeper.enable", "linearizableReads"];
 /// Maximum number of these settings that are taken from one server.
 const MORE_SETTINGS_MAX: usize = 100;
 
@@ -217,6 +217,7 @@ fn drift(seen: &[Seen], findings: &mut Findings) {
             "settings",
             format!("{key} differs: {}", by_whom(by_value)),
             match FEATURES.contains(key) {
+                true if **key == "acl.inherit" => "set it in each zoo.cfg; new znodes are open while a server without it leads",
                 true => "set it in each zoo.cfg; Java servers lack it, so keep clients that need it away from them",
                 false => "members with different limits behave differently after each election; use the same value in each zoo.cfg",
             },

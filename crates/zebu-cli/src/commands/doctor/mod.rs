@@ -11,6 +11,7 @@ mod finding;
 mod logins;
 mod machine;
 mod members;
+mod sharing;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -14,7 +14,7 @@ use zebu_proto::SessionId;
 use super::operator::{Done, Halt, Operator, Options};
 use super::survey;
 use crate::common::exit_codes::{self, Failure};
-use crate::common::text::table;
+use crate::common::text::{one_line, table_with_users};
 
 pub(crate) const CODES: [(u8, &str); 3] = [
     (0, "the sessions were listed, or the session has ended"),
@@ -42,7 +42,7 @@ pub(crate) struct Sessions {
 
 #[derive(Subcommand)]
 enum Action {
-    /// Show each session with its timeout, its number of ephemeral znodes, and its client.
+    /// Show each session with its timeout, its number of ephemeral znodes, its client and its user.
     #[command(after_help = "Examples:
   zebu session list -s zk1:2181
   zebu session list --json | jq '.sessions[] | select(.ephemerals > 0)'")]
@@ -128,7 +128,7 @@ fn list(operator: &Operator) -> Result<Done, Halt> {
     for why in &missing {
         operator.note(&format!("clients and local sessions may be missing: {why}"));
     }
-    let mut rows = vec![["SESSION", "KIND", "TIMEOUT", "EPHEMERALS", "CLIENT", "SERVER"].map(str::to_owned)];
+    let mut rows = vec![["SESSION", "KIND", "TIMEOUT", "EPHEMERALS", "CLIENT", "SERVER", "USER"].map(str::to_owned)];
     let mut objects = Vec::new();
     for (session, server) in sessions.into_values() {
         let id = SessionId(session.id).to_string();
@@ -138,9 +138,11 @@ fn list(operator: &Operator) -> Result<Done, Halt> {
             "timeout_ms": session.timeout_ms,
             "ephemerals": session.ephemerals,
             "client": session.client,
+            "user": session.user,
             "server": server,
         }));
-        let [client, server] = [session.client, server].map(|text| text.unwrap_or_else(|| "-".to_owned()));
+        let cells = [session.client, server, session.user];
+        let [client, server, user] = cells.map(|text| one_line(text.as_deref().unwrap_or("-")));
         let kind = if session.is_local { "local" } else { "global" };
         let timeout = format!("{} ms", session.timeout_ms);
         rows.push([
@@ -150,11 +152,12 @@ fn list(operator: &Operator) -> Result<Done, Halt> {
             session.ephemerals.to_string(),
             client,
             server,
+            user,
         ]);
     }
     let json = json!({"sessions": objects, "missing": missing});
     Ok(Done {
-        text: table(&rows),
+        text: table_with_users(&mut rows),
         json,
     })
 }

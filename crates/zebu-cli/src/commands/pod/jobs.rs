@@ -38,6 +38,9 @@ pub(crate) struct Job {
     /// For protect: file with the passwords of the users, whose digest logins then get the top nodes too.
     #[arg(long, value_name = "FILE")]
     passwords: Option<PathBuf>,
+    /// For protect: a user who does not get the top nodes.
+    #[arg(long = "team", value_name = "USER")]
+    teams: Vec<String>,
     /// The servers' DigestAuthenticationProvider.digestAlg.
     #[arg(long, value_name = "NAME", default_value = "SHA1", value_parser = algorithm)]
     digest_algorithm: DigestAlgorithm,
@@ -112,6 +115,8 @@ impl Job {
                 acl.push(Acl::new(Perms::ALL, "digest", &digest));
             }
         }
+        let is_of = |entry: &Acl, team: &String| entry.id.id.split(':').next() == Some(team.as_str());
+        acl.retain(|entry| !self.teams.iter().any(|team| is_of(entry, team)));
         self.ask(START_MAX, |client| {
             for path in ["/", "/zookeeper", "/zookeeper/quota"] {
                 if client.exists(path, false)?.is_some_and(|stat| stat.aversion == 0) {

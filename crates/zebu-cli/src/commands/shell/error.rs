@@ -63,6 +63,9 @@ pub(crate) enum ShellError {
     /// The node has no quota.
     #[error("quota for {0} does not exist.")]
     NoQuota(String),
+    /// `setAcl -remove` would leave this node without an ACL, which servers refuse.
+    #[error("{0} would have no ACL entry left; nothing was changed")]
+    LastEntry(String),
     /// Servers never allow this node to be deleted.
     #[error("{0} cannot be deleted")]
     Undeletable(String),
@@ -368,6 +371,7 @@ impl ShellError {
             | Self::QuotaPlace(_)
             | Self::QuotaNested { .. }
             | Self::NoQuota(_)
+            | Self::LastEntry(_)
             | Self::Undeletable(_)
             | Self::Undeleted(_)
             | Self::Protection(_)
@@ -388,6 +392,7 @@ impl ShellError {
             | Self::QuotaPlace(path)
             | Self::QuotaNested { path, .. }
             | Self::NoQuota(path)
+            | Self::LastEntry(path)
             | Self::Undeletable(path)
             | Self::Undeleted(path)
             | Self::Transfer(TransferError::Exists(path))
@@ -420,6 +425,7 @@ impl ShellError {
             Self::QuotaNested { other, .. } => Some(format!("delquota {} removes that quota", quote(other))),
             Self::NoQuota(path) => Some(format!("setquota -N 1000 {} sets one", quote(path))),
             Self::QuotaPlace(_) => Some("only znodes below the root and outside of /zookeeper can have one".into()),
+            Self::LastEntry(_) => Some("add another entry first, or delete the znode".into()),
             Self::Undeletable(_) => Some("name a znode below it".into()),
             Self::PartlyDone { verb: "deleted", .. } => Some("run the same command again to delete the rest".into()),
             Self::PartlyDone { .. } => {

@@ -28,13 +28,9 @@ pub(crate) fn value(outcome: &Outcome) -> Value {
         } => node(path, data.as_deref(), stat, *form == DataForm::Plain),
         Outcome::Stat { path, stat, .. } => json!({ "path": path, "stat": stat_value(stat) }),
         Outcome::Created(path) => json!({ "path": path }),
-        Outcome::Acl { path, acl, stat, .. } => {
-            let acl: Vec<Value> = acl
-                .iter()
-                .map(|Acl { perms, id }| json!({ "scheme": id.scheme, "id": id.id, "perms": letters(*perms) }))
-                .collect();
-            json!({ "path": path, "acl": acl, "stat": stat_value(stat) })
-        }
+        Outcome::Acl {
+            path, acl: list, stat, ..
+        } => json!({ "path": path, "acl": acl(list), "stat": stat_value(stat) }),
         Outcome::Count(count) => json!({ "count": count }),
         Outcome::Paths(paths) => json!({ "paths": paths }),
         Outcome::Identities(identities) => {
@@ -58,6 +54,11 @@ pub(crate) fn value(outcome: &Outcome) -> Value {
             json!({ "history": lines })
         }
     }
+}
+
+pub(super) fn acl(entries: &[Acl]) -> Value {
+    let entry = |Acl { perms, id }: &Acl| json!({ "scheme": id.scheme, "id": id.id, "perms": letters(*perms) });
+    entries.iter().map(entry).collect()
 }
 
 /// Converts an error to a JSON document.

@@ -8,6 +8,7 @@
 //! 4. `run` executes the command, using the session provided by `zebu_client`.
 //! 5. `sink` prints the results as text or JSON.
 
+mod acls;
 mod batch;
 mod command;
 mod complete;

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeMap;
 
+use serde_json::json;
 use zebu_client::subtree::{Reads, SubtreeError, Walk, relative};
 use zebu_client::{Client, ClientError, child_path};
 use zebu_proto::ErrorCode;
@@ -15,9 +16,11 @@ use zebu_proto::ErrorCode;
 use super::command::Limit;
 use super::error::{On as _, ShellError};
 use super::outcome::Outcome;
-use super::subtree::{self, Visit};
+use super::sink::Sink;
+use super::subtree::{self, Denied, Visit};
 use super::words::quote;
 use crate::common::path::{Chroot, NodePath};
+use crate::common::text::table;
 
 const ROOT: &str = "/zookeeper/quota";
 const LIMITS: &str = "zookeeper_limits";
@@ -325,6 +328,46 @@ impl<'a> Quota<'a> {
         }
         Ok(())
     }
+}
+
+/// Shows all quotas at or below the chroot, and then fails if some could not be read.
+pub(crate) fn list_all(client: &Client, chroot: &Chroot, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+    let reads = Reads {
+        data: true,
+        ..Reads::default()
+    };
+    let (mut quotas, mut denied) = (BTreeMap::<String, [Option<Numbers>; 2]>::new(), Denied::default());
+    for entry in Walk::new(client, &format!("{ROOT}{}", chroot.as_str()), reads) {
+        let entry = match entry {
+            Err(SubtreeError::Read(_, ClientError::Refused(ErrorCode::NoNode))) => break,
+            entry => entry?,
+        };
+        denied.note(&entry);
+        let (path, name) = entry.path[ROOT.len()..].rsplit_once('/').unwrap_or_default();
+        if let Some(place) = [LIMITS, STATS]
+            .iter()
+            .position(|known| *known == name && entry.stat.is_some())
+        {
+            let numbers = Numbers::parse(entry.data.as_deref().unwrap_or_default());
+            quotas.entry(chroot.strip(path).to_owned()).or_default()[place] = Some(numbers);
+        }
+    }
+    let heads = ["ZNODES", "SOFT", "HARD", "BYTES", "SOFT", "HARD", "PATH"];
+    let (mut rows, mut objects) = (vec![heads.map(str::to_owned)], Vec::new());
+    for (path, [limits, usage]) in quotas {
+        let (Some(limits), usage) = (limits, usage.unwrap_or_default()) else {
+            continue;
+        };
+        objects.push(json!({ "path": path, "limits": limits.entries(), "usage": usage.entries() }));
+        let cell = |number: i64| if number < 0 { "-".to_owned() } else { number.to_string() };
+        let [soft_nodes, soft_bytes, hard_nodes, hard_bytes] =
+            OPTIONS.map(|(limit, _)| cell(limits.number(name_of(limit))));
+        let [nodes, bytes] = [NODES, BYTES].map(|name| cell(usage.number(name)));
+        rows.push([nodes, soft_nodes, hard_nodes, bytes, soft_bytes, hard_bytes, path]);
+    }
+    let (text, json) = (table(&rows).trim_end().to_owned(), json!({ "quotas": objects }));
+    sink.put(&Outcome::Report { text, json })?;
+    denied.check(str::to_owned)
 }
 
 fn warnings(limits: &Numbers, usage: &Numbers) -> Vec<Outcome> {

@@ -2,20 +2,19 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::num::NonZeroUsize;
 
-use zebu_client::subtree::set_acls;
 use zebu_client::{Client, ClientError};
 use zebu_proto::ErrorCode;
 use zebu_proto::text;
 
+use super::acls;
 use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, UsageError};
 use super::context::Context;
-use super::error::{On as _, ShellError, Target, TransferError};
+use super::error::{On as _, ShellError, TransferError};
 use super::events;
 use super::help;
 use super::outcome::Outcome;
-use super::quota::Quota;
+use super::quota::{self, Quota};
 use super::sink::{Format, Sink};
 use super::subtree::{self, Visit};
 use super::survey;
@@ -294,7 +293,8 @@ impl Nodes<'_> {
                 Outcome::Count(usize::try_from(number).unwrap_or(0))
             }
             Command::GetEphemerals { path } => self.ephemerals(path.as_ref())?,
-            Command::ListQuota { path } => self.quota(&path).list()?,
+            Command::ListQuota { path: Some(path) } => self.quota(&path).list()?,
+            Command::ListQuota { path: None } => return quota::list_all(self.client, self.chroot, sink),
             Command::Ls {
                 path,
                 watch,
@@ -361,7 +361,8 @@ impl Nodes<'_> {
                 version,
                 stat: _,
                 recursive: true,
-            } => self.set_acl_below(&path, &acl, version)?,
+            } => acls::set_below(self.client, self.chroot, &path, &acl, version).map(|()| Outcome::Done)?,
+            Command::EditAcl(edit) => acls::edit(self.client, self.chroot, &edit)?,
             Command::SetQuota { path, limits } => {
                 for warning in self.quota(&path).set(&limits)? {
                     sink.put(&warning)?;
@@ -491,33 +492,6 @@ impl Nodes<'_> {
             return Err(ShellError::Undeletable(full));
         }
         subtree::delete(self.client, &full, batch, |full| self.shown(full))?;
-        Ok(Outcome::Done)
-    }
-
-    fn set_acl_below(&self, path: &NodePath, acl: &[zebu_proto::Acl], version: i32) -> Result<Outcome, ShellError> {
-        let root = self.chroot.full(path);
-        // List all nodes before changing any, because the new ACL may revoke our permission to list children.
-        let mut paths = Vec::new();
-        let denied = subtree::walk(self.client, &root, false, &mut |full| {
-            paths.push(full.to_owned());
-            Ok(Visit::Go)
-        });
-        denied
-            .map_err(|error| self.retarget(error))?
-            .check(|full| self.shown(full))?;
-        let failed = |full: &str, error| ShellError::on(error, Target::Write(self.shown(full)));
-        // Like zkCli, change nothing after the first failure.
-        let (one_by_one, mut changed) = (NonZeroUsize::MIN, 0);
-        set_acls(
-            self.client,
-            &paths,
-            acl,
-            one_by_one,
-            &mut |_| Ok(Some(version)),
-            &failed,
-            &mut changed,
-        )
-        .map_err(|error| error.after("changed", changed, paths.len()))?;
         Ok(Outcome::Done)
     }
 

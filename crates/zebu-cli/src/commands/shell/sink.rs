@@ -40,8 +40,8 @@ pub(crate) struct Sink<'a> {
     out: &'a mut dyn Write,
     /// Paths from a recursive listing, collected as they arrive and printed as one JSON document when the command ends.
     paths: Option<Vec<Value>>,
-    /// The nodes of `tree`, collected in the same way. Text takes far less memory than a JSON object.
-    nodes: Vec<String>,
+    /// The nodes of `tree` and `find -printacl`, collected in the same way. Text takes far less memory than a JSON object.
+    nodes: Option<Vec<String>>,
     warnings: Vec<Value>,
 }
 
@@ -52,7 +52,7 @@ impl<'a> Sink<'a> {
             zone,
             out,
             paths: None,
-            nodes: Vec::new(),
+            nodes: None,
             warnings: Vec::new(),
         }
     }
@@ -70,6 +70,13 @@ impl<'a> Sink<'a> {
     pub(crate) fn expect_paths(&mut self) {
         if self.format == Format::Json {
             self.paths.get_or_insert_default();
+        }
+    }
+
+    /// Like [`Sink::expect_paths`], for nodes.
+    pub(crate) fn expect_nodes(&mut self) {
+        if self.format == Format::Json {
+            self.nodes.get_or_insert_default();
         }
     }
 
@@ -107,7 +114,7 @@ impl<'a> Sink<'a> {
                 Ok(())
             }
             Outcome::Node { json, .. } => {
-                self.nodes.push(escaped(json));
+                self.nodes.get_or_insert_default().push(escaped(json));
                 Ok(())
             }
             Outcome::Warning(text) => {
@@ -135,12 +142,8 @@ impl<'a> Sink<'a> {
         if let Some(paths) = self.paths.take() {
             self.put_document(serde_json::json!({ "paths": paths }))?;
         }
-        if !self.nodes.is_empty() {
-            writeln!(
-                self.out,
-                r#"{{"nodes":[{}]}}"#,
-                std::mem::take(&mut self.nodes).join(",")
-            )?;
+        if let Some(nodes) = self.nodes.take() {
+            writeln!(self.out, r#"{{"nodes":[{}]}}"#, nodes.join(","))?;
         }
         self.out.flush()
     }

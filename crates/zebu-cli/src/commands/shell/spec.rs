@@ -336,6 +336,16 @@ pub(crate) const COMMANDS: &[Spec] = &[
                 "regex",
                 "find znodes whose data contains a match of this regular expression",
             ),
+            valued(
+                "acl",
+                "pattern",
+                "find znodes whose ACL has an entry that matches this pattern. The pattern can name a scheme, a scheme \
+                 and a user, or a whole entry with all its permissions, and may contain wildcards",
+            ),
+            flag(
+                "printacl",
+                "show each znode's ACL before its path, without the hashes of passwords",
+            ),
             valued("type", "type", "find znodes of this type: ephemeral or persistent"),
             valued(
                 "older",
@@ -371,6 +381,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         examples: &[
             "find /app -name 'lock-*'",
             "find / -type ephemeral -data 'db[12]:5432'",
+            "find / -acl world -printacl",
             "find /locks -mindepth 1 -empty -older 7d -delete",
         ],
     },
@@ -435,7 +446,13 @@ pub(crate) const COMMANDS: &[Spec] = &[
     Spec {
         verb: Verb::Import,
         name: "import",
-        options: &[OVERWRITE, KEEP, ACL, COUNTERS],
+        options: &[
+            OVERWRITE,
+            KEEP,
+            ACL,
+            COUNTERS,
+            flag("dry-run", "change nothing, and list what the import would do"),
+        ],
         arguments: &[optional("path"), optional("file")],
         about: "create the znodes that `export` has written to a file or a pipe. Unless you give a path, they get \
                 their original paths",
@@ -445,9 +462,9 @@ pub(crate) const COMMANDS: &[Spec] = &[
         verb: Verb::ListQuota,
         name: "listquota",
         options: &[],
-        arguments: PATH,
-        about: "show a znode's quota, and how much of it is used",
-        examples: &["listquota /app"],
+        arguments: &[optional("path")],
+        about: "show a znode's quota, and how much of it is used. Without a path, show all quotas",
+        examples: &["listquota /app", "listquota"],
     },
     Spec {
         verb: Verb::Ls,
@@ -581,12 +598,19 @@ pub(crate) const COMMANDS: &[Spec] = &[
                 "act only if the znode has this ACL version, which counts the changes of its ACL",
             ),
             flag("R", "include all znodes below"),
+            flag("add", "add the given entries, and keep the others"),
+            flag(
+                "remove",
+                "remove the entries that match a pattern, as in `find -acl`, and keep the others",
+            ),
         ],
         arguments: &[required("path"), required("acl")],
         about: "set a znode's access control list; the letters `cdrwa` stand for create, delete, read, write and admin",
         examples: &[
             "setAcl /app world:anyone:r,ip:10.0.0.0/8:cdrwa",
             "setAcl -R /app auth::cdrwa",
+            "setAcl -R -add /app sasl:shop:cdrwa",
+            "setAcl -R -remove /app digest:shop",
         ],
     },
     Spec {

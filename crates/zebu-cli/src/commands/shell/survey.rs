@@ -8,22 +8,27 @@ use jiff::Timestamp;
 use serde_json::json;
 use zebu_client::Client;
 use zebu_client::subtree::{Entry, Reads, Walk};
+use zebu_proto::Acl;
 
+use super::command::acls::EntryPattern;
 use super::command::trees::{Filter, Survey, View};
 use super::error::ShellError;
 use super::outcome::Outcome;
 use super::prune::Chosen;
 use super::sink::Sink;
 use super::subtree::Denied;
+use crate::common::acl::letters;
 use crate::common::options::progress;
 use crate::common::path::Chroot;
 use crate::common::size::size;
+use crate::common::text::one_line;
 
 /// Shows what can be read, and then fails if some nodes could not.
 pub(super) fn run(client: &Client, chroot: &Chroot, survey: &Survey, sink: &mut Sink<'_>) -> Result<(), ShellError> {
     let is_usage = matches!(survey.view, View::Usage { .. });
     let reads = Reads {
         data: matches!(&survey.view, View::Find(filter) if filter.data.is_some()),
+        acl: matches!(&survey.view, View::Find(filter) if filter.acl.is_some() || filter.prints_acl),
         depth_max: survey.depth.filter(|_| !is_usage),
         ..Reads::default()
     };
@@ -49,10 +54,14 @@ pub(super) fn run(client: &Client, chroot: &Chroot, survey: &Survey, sink: &mut 
                 match entry? {
                     entry if !matches(&entry, filter, now_ms) => {}
                     entry if filter.deletes => chosen.add(&entry, chroot, filter.is_ephemeral == Some(true)),
+                    entry if filter.prints_acl => sink.put(&with_acl(&entry))?,
                     entry => sink.put(&Outcome::Path(entry.path))?,
                 }
             }
-            sink.expect_paths();
+            match filter.prints_acl {
+                true => sink.expect_nodes(),
+                false => sink.expect_paths(),
+            }
             if filter.deletes {
                 bar.finish_and_clear();
                 chosen.delete(client, chroot, &chroot.full(&survey.path), filter.is_forced, sink)?;
@@ -99,12 +108,28 @@ fn tree(entries: impl Iterator<Item = Result<Entry, ShellError>>, sink: &mut Sin
     Ok(())
 }
 
+/// Shows a node of `find -printacl`. The hashes stay out, because the list is meant to be passed on.
+fn with_acl(entry: &Entry) -> Outcome {
+    let masked = |entry: &Acl| Acl::new(entry.perms, &entry.id.scheme, &entry.id.without_secret());
+    let acl = Vec::from_iter(entry.acl.iter().map(masked));
+    let texts = acl
+        .iter()
+        .map(|Acl { perms, id }| format!("{}:{}:{}", id.scheme, id.id, letters(*perms)));
+    let shown = entry.stat.map(|_| one_line(&Vec::from_iter(texts).join(",")));
+    Outcome::Node {
+        text: format!("{}  {}", shown.as_deref().unwrap_or("?"), entry.path),
+        json: json!({ "path": entry.path, "acl": entry.stat.map(|_| super::json::acl(&acl)) }),
+    }
+}
+
 fn matches(entry: &Entry, filter: &Filter, now_ms: i64) -> bool {
     let data = String::from_utf8_lossy(entry.data.as_deref().unwrap_or_default());
     // The clock of the leader may be ahead of this one.
     let age_of = |mtime| Duration::from_millis(now_ms.saturating_sub(mtime).try_into().unwrap_or(0));
     let age = entry.stat.map(|stat| age_of(stat.mtime));
+    let has_entry = |pattern: &EntryPattern| entry.acl.iter().any(|own| pattern.matches(own));
     entry.depth >= filter.depth_min
+        && filter.acl.as_ref().is_none_or(has_entry)
         && filter
             .name
             .as_ref()

@@ -17,11 +17,12 @@ use super::command::trees::{Route, Transfer};
 use super::error::{On as _, ShellError, TransferError};
 use super::outcome::Outcome;
 use super::quota::Quota;
-use super::sink::Sink;
+use super::sink::{Format, Sink};
 use super::{import, keeper};
 use crate::common::interrupt::{self, Deferral};
 use crate::common::options::progress;
 use crate::common::path::{Chroot, NodePath};
+use crate::common::plan;
 use crate::common::rises::{self, Counters};
 use crate::common::source::note;
 
@@ -50,7 +51,11 @@ impl Job<'_> {
             Route::Move(from, to) => self
                 .relocate(from, to)
                 .map(|moved| (moved.summary, moved.knows_kinds))?,
-            Route::Import(path, file) => (self.import(path.as_ref(), file.as_deref())?, true),
+            Route::Import(path, file) => match self.read_export(path.as_ref(), file.as_deref())? {
+                nodes if nodes.is_empty() => (Summary::default(), true),
+                nodes if self.transfer.is_dry_run => return self.rehearse(nodes, sink),
+                nodes => (self.write(nodes)?, true),
+            },
             Route::Export(path, Some(file)) => return Ok(sink.put(&self.export_to_file(path, file)?)?),
             Route::Export(path, None) => {
                 let bar = match io::stdout().is_terminal() {
@@ -167,8 +172,8 @@ impl Job<'_> {
         })
     }
 
-    /// Reads and checks the whole export before it writes anything.
-    fn import(&self, path: Option<&NodePath>, file: Option<&str>) -> Result<Summary, ShellError> {
+    /// Reads and checks the whole export, and returns its nodes as they are to be written.
+    fn read_export(&self, path: Option<&NodePath>, file: Option<&str>) -> Result<Vec<Node>, ShellError> {
         let name = file.unwrap_or("standard input");
         let input = match file {
             Some(file) => File::open(file),
@@ -182,7 +187,7 @@ impl Job<'_> {
         let nodes = nodes.map_err(|reason| TransferError::Import(name.into(), reason))?;
         let from = nodes.first().map(|root| root.path.clone()).unwrap_or_default();
         let Some(to) = path.cloned().or_else(|| NodePath::parse(&from).ok()) else {
-            return Ok(Summary::default());
+            return Ok(Vec::new());
         };
         self.chroot.warn_if_missing(self.client);
         let to = self.chroot.full(&to);
@@ -190,10 +195,10 @@ impl Job<'_> {
             acl: self.transfer.acl.clone().unwrap_or(node.acl),
             ..node
         });
-        self.write(nodes.collect())
+        Ok(nodes.collect())
     }
 
-    fn write(&self, nodes: Vec<Node>) -> Result<Summary, ShellError> {
+    fn plan(&self, nodes: Vec<Node>) -> Result<Plan, ShellError> {
         // A plan would skip these, but here they are the user's nodes under a new path.
         if let Some(node) = nodes.iter().find(|node| subtree::is_reserved(&node.path)) {
             return Err(SubtreeError::Reserved(node.path.clone()).into());
@@ -203,8 +208,32 @@ impl Job<'_> {
             fallback_acl: self.transfer.acl.clone(),
             ..Subtree::new(nodes)
         };
-        let mut plan = Plan::new(self.client, subtree, self.existing(), &|count| bar.inc(count))?;
-        drop(bar);
+        Ok(Plan::new(self.client, subtree, self.existing(), &|count| {
+            bar.inc(count)
+        })?)
+    }
+
+    /// Shows the plan, and warns of what would stop it.
+    fn rehearse(&self, nodes: Vec<Node>, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+        let mut plan = self.plan(nodes)?;
+        match self.review(&mut plan) {
+            Err(obstacle @ ShellError::Transfer(_)) => {
+                sink.remark(format!("warning: the import would fail: {obstacle}"))?
+            }
+            outcome => outcome?,
+        }
+        match sink.format() {
+            Format::Json => sink.put(&Outcome::Report {
+                text: String::new(),
+                json: plan::with_plan(json!({ "dryRun": true }), &plan),
+            })?,
+            Format::Text | Format::ZkCli => plan::print(&plan, true, sink.raw())?,
+        }
+        Ok(())
+    }
+
+    fn write(&self, nodes: Vec<Node>) -> Result<Summary, ShellError> {
+        let mut plan = self.plan(nodes)?;
         self.review(&mut plan)?;
         let bar = progress("writing", Some(plan.work()));
         let _deferral = Deferral::begin();

@@ -1,6 +1,7 @@
 //! `zebu status`: reports the state of an ensemble of zebu and Java servers.
 
 mod doubles;
+mod inheritance;
 mod report;
 #[cfg(test)]
 mod tests;
@@ -80,7 +81,8 @@ impl Status {
         for leader in survey.seen.iter_mut().filter(leads) {
             leader.state = ask.call(&leader.server, &GetState).ok();
         }
-        let report = Report::new(survey, target);
+        let warning = inheritance::warning(&ask, &survey.seen);
+        let report = Report::new(survey, target).with_warning(warning);
         let text = if self.json { report.json() } else { report.text() };
         output::conclude(text.as_bytes(), u8::from(!report.is_healthy()))
     }

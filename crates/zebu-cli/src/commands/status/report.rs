@@ -42,6 +42,11 @@ impl Report {
         }
     }
 
+    pub(crate) fn with_warning(mut self, warning: Option<String>) -> Self {
+        self.verdict.warnings.extend(warning);
+        self
+    }
+
     /// Returns whether no problems were found.
     pub(crate) fn is_healthy(&self) -> bool {
         self.verdict.problems.is_empty()

@@ -13,7 +13,7 @@ use zebu_tree::access::{self, SASL, SUPER};
 use super::{Flow, Handled, Requests, Turn, announced_bytes, op_has};
 use crate::base::java_text::Host;
 use crate::connection::conn::Conn;
-use crate::connection::users::Users;
+use crate::connection::users::{SaslLogin, Users};
 use crate::state::gate;
 use crate::state::logins::{self, Failed};
 use crate::state::shared::Shared;
@@ -125,6 +125,7 @@ impl Turn<'_> {
         let used = frame.whole.len();
         let address = Host(self.conn.peer.ip()).to_string();
         let ensemble_names = self.shared.config.auth.ensemble_names.as_ref();
+        let users = self.shared.clients.users.read().clone();
         let proved = match Request::decode(OpCode::Auth, frame.body) {
             // The `ensemble` scheme does not identify the client. It only checks that the client has reached the right
             // ensemble. On a mismatch, close the connection without a reply, so that the client tries another server.
@@ -180,6 +181,9 @@ impl Turn<'_> {
             self.refuse(frame, ErrorCode::AuthFailed);
             return (used, Flow::Wait);
         }
+        if self.has_outdated_login(&users) {
+            return (used, Flow::Closed);
+        }
         self.ids = self.conn.ids();
         reply(self.shared, self.conn, ReplyHeader::ok(frame.xid, Zxid::ZERO), |_| {});
         (used, Flow::Read)
@@ -207,13 +211,20 @@ impl Turn<'_> {
             let (exchange, users) = (sasl.exchange(), users.clone());
             Box::new(Login { exchange, users })
         });
+        let users = login.users.clone();
         let reply = match login.exchange.step(token) {
             Ok(Step::Challenge(token)) => Ok(Some(token)),
-            Ok(Step::Done { reply, id }) => self.identify(&id).map(|()| reply),
+            Ok(Step::Done { reply, id }) => {
+                if let Some(password) = login.exchange.password() {
+                    let used = || Box::new(SaslLogin::new(&self.shared.config, password));
+                    self.conn.sasl_login.get_or_init(used);
+                }
+                self.identify(&id).map(|()| reply)
+            }
             Err(error) => Err(error),
         };
         match reply {
-            Ok(_) if self.has_outdated_login() => return (used, Flow::Closed),
+            Ok(_) if self.has_outdated_login(&users) => return (used, Flow::Closed),
             Ok(token) => self.reply_token(frame.xid, token.as_deref()),
             Err(error) => {
                 let auth = &self.shared.config.auth;
@@ -244,21 +255,11 @@ impl Turn<'_> {
         (used, Flow::Read)
     }
 
-    /// Returns whether the client has just logged in as a user who was removed, or got another password, during the exchange.
-    fn has_outdated_login(&self) -> bool {
+    /// Returns whether the client has just logged in with a password of `checked_by` that was withdrawn meanwhile. The
+    /// withdrawal may have looked at this connection too early.
+    fn has_outdated_login(&self, checked_by: &Arc<Users>) -> bool {
         let current = self.shared.clients.users.read().clone();
-        let mut outdated = self
-            .state
-            .login
-            .iter()
-            .filter(|login| !Arc::ptr_eq(&login.users, &current));
-        outdated.any(|login| {
-            login
-                .users
-                .withdrawn_by(&current)
-                .iter()
-                .any(|id| self.ids.contains(id))
-        })
+        !Arc::ptr_eq(checked_by, &current) && logins::is_withdrawn(self.conn, checked_by, &current)
     }
 
     /// Adds the authenticated identity. It applies only to later requests.

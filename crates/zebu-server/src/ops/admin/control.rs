@@ -44,7 +44,7 @@ use super::maintenance::{self, Arguments, Maintenance, REQUEST_BYTES_MAX, Refusa
 use crate::connection::conn::ConnHandle;
 use crate::connection::sasl::ControlLogin;
 use crate::ops::console::traffic::{self, Asker};
-use crate::ops::{sessions, strangers, words};
+use crate::ops::{sessions, sharing, strangers, words};
 use crate::state::gate;
 use crate::state::logins::{self, Failed};
 use crate::state::shared::Shared;
@@ -202,7 +202,9 @@ async fn answer(shared: &Arc<Shared>, conn: &ConnHandle, mut arguments: Argument
         }
         GetLogins::COMMAND => {
             return describe(shared, move |shared| {
-                Ok(json!(strangers::report(shared, &ids, is_local)))
+                let mut logins = strangers::report(shared, &ids, is_local);
+                logins.sharing = may_maintain(shared, &ids, is_local).then(|| Box::new(sharing::report(shared)));
+                Ok(json!(logins))
             })
             .await;
         }
@@ -290,6 +292,7 @@ fn state(shared: &Shared, ids: &[Id], is_local: bool) -> Json {
 fn settings(config: &Config) -> Value {
     let or_default = |ms: Option<u64>| ms.map_or_else(|| "the default".into(), Value::from);
     json!({
+        "acl.inherit": config.auth.inherits_acls,
         "closeSessionTxn.enabled": config.storage.close_session_txn,
         "digest.enabled": config.storage.digest,
         "emulate353TTLNodes": config.znodes.emulate_353_ttl_nodes,

@@ -110,7 +110,10 @@ pub(super) fn may_reconfigure(shared: &Shared, ids: &[Id]) -> bool {
 /// Tells a caller who was refused for whom the server takes them. The address is one of the identities.
 pub(super) fn seen(shared: &Shared, ids: &[Id]) -> String {
     let replica = shared.replica.read();
-    let named = |id: &Id| format!("{}:{}", id.scheme, auth::user_name(id, replica.tree().settings()));
+    let named = |id: &Id| {
+        let name = auth::user_name(id, replica.tree().settings());
+        format!("{}:{name}", access::scheme_in_acls(id))
+    };
     format!("the server saw {}", Vec::from_iter(ids.iter().map(named)).join(", "))
 }
 

@@ -155,6 +155,7 @@ pub(super) fn state(shared: &Shared) -> State {
         clients_may_return,
         clients_lost: lost,
         awaits_data: shared.ensemble.leader_stats.awaits_data.load(Ordering::Relaxed),
+        inherits_acls: shared.config.auth.inherits_acls,
         checked: None,
         members: None,
         member_ids: list.members.keys().map(|sid| sid.0).collect(),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use zebu_client::{Client, acl};
 use zebu_http::Request;
 use zebu_node::auth;
-use zebu_proto::{Acl, AclList, ErrorCode, Perms, RequestedAcl};
+use zebu_proto::{Acl, AclList, ErrorCode, Id, Perms, RequestedAcl};
 use zebu_tree::{Tree, access};
 
 use super::caller::Caller;
@@ -114,7 +114,8 @@ pub(super) fn lost(tree: &Tree, caller: &Caller, path: &str, acl: &[Acl]) -> Res
 /// Returns the ACL that a node has after the caller has set `acl`.
 pub(super) fn stored(tree: &Tree, caller: &Caller, acl: &[Acl]) -> Result<AclList, Refusal> {
     // The write is made with the login alone, so `auth` does not stand for a certificate.
-    let logins = Vec::from_iter(caller.ids.iter().filter(|id| id.scheme == access::DIGEST).cloned());
+    let is_of_login = |id: &&Id| id.scheme == access::DIGEST || id.scheme == access::KNOWN_USER;
+    let logins = Vec::from_iter(caller.ids.iter().filter(is_of_login).cloned());
     let (requested, mut room) = (
         RequestedAcl::List(AclList::new(acl.to_vec())),
         tree.settings().record_bytes_max(),

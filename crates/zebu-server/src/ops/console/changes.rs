@@ -132,7 +132,7 @@ impl Creation {
         let own = || Acl::new(Perms::ALL, "auth", "");
         let acl = match request.parameter("access") {
             Some("parent") => None,
-            Some("open") => Some(AclList::OPEN.to_vec()),
+            Some("open") => Some(zebu_client::acl::exactly(&AclList::OPEN.to_vec())),
             Some("readable") => Some(vec![own(), Acl::new(Perms::READ, "world", "anyone")]),
             None | Some("own") => Some(vec![own()]),
             Some(_) => return Err(Refusal::bad_parameter("Unknown access setting.")),

@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -14,7 +13,9 @@ use zebu_node::{Buffer, WatchCounts, WatchCursor};
 use super::caller::Caller;
 use super::kept::{self, Kept};
 use super::{Answer, Console, aside, nodes};
+use crate::base::ends::address;
 use crate::connection::conn::Conn;
+use crate::state::logins;
 use crate::state::shared::Shared;
 
 /// Maximum number of connections listed in one response.
@@ -32,14 +33,14 @@ const FOUND_MAX: usize = 100;
 const SHOWN_MAX: usize = 20;
 
 /// Handles the `clients` request: lists the oldest connections, up to `count` of them.
-pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &Request) -> Answer {
+pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &Request, names_users: bool) -> Answer {
     let count = nodes::number(request, "count", 100)?.min(CLIENTS_MAX);
     aside(shared, console, move |shared| {
         let (connections, oldest): (usize, Vec<Arc<Conn>>) = {
             let conns = shared.clients.conns.lock();
             (conns.len(), conns.values().take(count).cloned().collect())
         };
-        let clients: Vec<_> = oldest.iter().map(|conn| describe(shared, conn)).collect();
+        let clients: Vec<_> = oldest.iter().map(|conn| describe(shared, conn, names_users)).collect();
         let sessions =
             shared.clients.sessions.load(Ordering::Relaxed) + shared.clients.local_sessions.load(Ordering::Relaxed);
         Ok(json!({ "connections": connections, "sessions": sessions, "clients": clients }))
@@ -47,17 +48,17 @@ pub(super) async fn clients(shared: &Arc<Shared>, console: &Console, request: &R
     .await
 }
 
-pub(super) fn address(peer: SocketAddr) -> String {
-    SocketAddr::new(peer.ip().to_canonical(), peer.port()).to_string()
-}
-
-pub(super) fn describe(shared: &Shared, conn: &Conn) -> Connection {
+/// Java lists clients for strangers too, but never their users. So `names_users` must be false for a stranger.
+pub(super) fn describe(shared: &Shared, conn: &Conn, names_users: bool) -> Connection {
     let stats = conn.outbox.peek().stats;
     let session = conn.session_handle();
     let ephemerals = session.map_or(0, |session| shared.replica.read().tree().ephemerals_of(session.id()));
     Connection {
         address: address(conn.peer),
         session: session.map(|session| session.id().to_string()),
+        user: names_users
+            .then(|| logins::user_of(shared, &conn.identities()))
+            .flatten(),
         requests: stats.received,
         connected_ms: Some(shared.clock.mono().since(conn.opened)),
         timeout_ms: session.map(|session| session.timeout_ms()),

@@ -208,15 +208,9 @@ async fn read(
         "value" => return value::download(shared, console, caller().await?, request).await,
         "search" => search::search(shared, console, caller().await?, request).await,
         "largest" => largest::largest(shared, console, &caller().await?),
-        "clients" => {
-            let _ = admit_to_clients().await?;
-            clients::clients(shared, console, request).await
-        }
+        "clients" => clients::clients(shared, console, request, admit_to_clients().await?.is_ok()).await,
         "activity" => everywhere::activity(shared, console, admit_to_clients().await?).await,
-        "session" => {
-            let _ = admit_to_clients().await?;
-            everywhere::session(shared, console, request).await
-        }
+        "session" => everywhere::session(shared, console, request, admit_to_clients().await?.is_ok()).await,
         "ephemerals" => sessions::ephemerals(shared, console, caller().await?, request).await,
         "watches" => clients::watches(shared, console, &caller().await?),
         _ => Err(Refusal::new(

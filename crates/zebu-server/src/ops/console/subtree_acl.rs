@@ -115,13 +115,14 @@ impl Survey {
 
     /// Returns the number of changed nodes. The caller's rights depend only on a node's ACL, so the survey has checked them.
     fn apply(&self, shared: &Shared, client: &Client, acl: &[Acl]) -> Answer {
-        let mut expected = |path: &str| {
+        let list = AclList::new(acl.to_vec());
+        let wanted = |path: &str| {
             let replica = nodes::serving(shared)?;
             let Some(node) = replica.tree().node(path).filter(|node| *node.acl() != self.stored) else {
                 return Ok(None);
             };
             match self.replaced.contains(&hash(node.acl())) {
-                true => Ok(Some(node.stat().aversion)),
+                true => Ok(Some((list.clone(), node.stat().aversion))),
                 false => Err(conflict(format!(
                     "Another client has given {path} another ACL meanwhile."
                 ))),
@@ -135,7 +136,7 @@ impl Survey {
         let bytes = longest + acl.iter().map(|entry| 32 + entry.id.id.len()).sum::<usize>();
         let together = NonZeroUsize::new((GROUP_BYTES / bytes).min(GROUP_WRITES)).unwrap_or(NonZeroUsize::MIN);
         let mut changed = 0;
-        match subtree::set_acls(client, &self.paths, acl, together, &mut expected, &failed, &mut changed) {
+        match subtree::set_acls(client, &self.paths, together, wanted, &failed, &mut changed) {
             Ok(()) => Ok(changed.into()),
             Err(refusal) => Err(refusal.and(format_args!("At least {changed} ACLs were changed."))),
         }

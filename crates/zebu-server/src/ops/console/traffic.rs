@@ -14,9 +14,11 @@ use zebu_node::WatchCounts;
 use zebu_proto::{Id, SessionId, path};
 
 use super::{clients, nodes};
+use crate::base::ends::address;
 use crate::ops::culprits;
 use crate::ops::words::connections;
 use crate::state::gate::{self, Origin};
+use crate::state::logins;
 use crate::state::shared::Shared;
 use crate::telemetry::stats::{Load, Recent};
 
@@ -61,7 +63,8 @@ pub(crate) fn answer_activity(shared: &Shared, asker: &Asker, request: &Value) -
         gate::Closed::NotProved => PATHS_HIDDEN.to_owned(),
         closed => closed.to_string(),
     });
-    let mut report = activity(shared, reader, shows_clients(shared, origin, ids));
+    let names_users = !gate::is_stranger(shared, origin, ids);
+    let mut report = activity(shared, reader, shows_clients(shared, origin, ids), names_users);
     // Whoever knows the id of a session can take it over, and `stat` does not show it.
     if origin != Origin::Here && !shared.current_config().four_letter_words.allows("cons") {
         report.clients.iter_mut().for_each(|client| client.session = None);
@@ -79,7 +82,8 @@ pub(crate) fn answer_connections(shared: &Shared, asker: &Asker, request: &Value
     }
     let sessions = request.and_then(|request| request.sessions.iter().map(|id| session_id(id)).collect());
     let sessions = sessions.ok_or("sessions must be a list of ids such as 0x1f")?;
-    Ok(json!(connections_of(shared, &sessions)))
+    let names_users = !gate::is_stranger(shared, origin, ids);
+    Ok(json!(connections_of(shared, &sessions, names_users)))
 }
 
 /// Answers the request `culprits` on the client port.
@@ -107,7 +111,7 @@ pub(super) fn session_id(text: &str) -> Option<SessionId> {
 }
 
 /// Describes this server's connections that belong to one of `sessions`.
-pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> Connections {
+pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>, names_users: bool) -> Connections {
     let mut found = Vec::new();
     connections::for_each(shared, |conn| {
         if conn.closing().is_none()
@@ -115,14 +119,19 @@ pub(super) fn connections_of(shared: &Shared, sessions: &HashSet<SessionId>) -> 
                 .session_handle()
                 .is_some_and(|session| sessions.contains(&session.id()))
         {
-            found.push(clients::describe(shared, conn));
+            found.push(clients::describe(shared, conn, names_users));
         }
     });
     Connections { clients: found }
 }
 
 /// Reports requests per second. `reader` has the identities for ACLs, or the reason why no paths are shown.
-pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_clients: bool) -> Activity {
+pub(super) fn activity(
+    shared: &Shared,
+    reader: Result<&[Id], String>,
+    shows_clients: bool,
+    names_users: bool,
+) -> Activity {
     let recent = shared.stats.busiest.recent(shared.clock.mono());
     #[allow(clippy::cast_precision_loss, reason = "rates for people")]
     let rate = |count: u64| Some((count as f64 * 1e5 / recent.window_ms as f64).round() / 100.0);
@@ -147,9 +156,15 @@ pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_cli
     } else {
         Vec::new()
     };
+    let listed = senders
+        .iter()
+        .map(|((session, _), ..)| *session)
+        .filter(|_| names_users);
+    let users = users_of(shared, &listed.collect());
     let clients = senders.into_iter().map(|((session, peer), load, watches)| ClientLoad {
-        address: clients::address(peer),
+        address: address(peer),
         session: Some(session.to_string()),
+        user: users.get(&(session, peer)).cloned(),
         rates: rates(load),
         watches: clients::by_kind(watches),
     });
@@ -159,6 +174,18 @@ pub(super) fn activity(shared: &Shared, reader: Result<&[Id], String>, shows_cli
         notes,
         rates: rates(recent.total),
     }
+}
+
+/// Returns the users of the connections that belong to one of `sessions`.
+fn users_of(shared: &Shared, sessions: &HashSet<SessionId>) -> HashMap<(SessionId, SocketAddr), String> {
+    let mut users = HashMap::new();
+    connections::for_each(shared, |conn| {
+        if let Some(session) = conn.session_handle().filter(|session| sessions.contains(&session.id())) {
+            let user = logins::user_of(shared, &conn.identities());
+            users.extend(user.map(|user| ((session.id(), conn.peer), user)));
+        }
+    });
+    users
 }
 
 /// Returns the busiest clients, and then those with the most watches, which may well be idle.

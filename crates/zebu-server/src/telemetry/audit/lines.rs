@@ -82,6 +82,10 @@ pub(crate) enum Operation {
     MoveLeader,
     ListSessions,
     EndSession(SessionId),
+    /// Changes of the JAAS file. Nobody knows who has made them, so the line names the user whom they concern.
+    AddUser,
+    RemoveUser,
+    ChangePassword,
 }
 
 /// How far a command has come.
@@ -161,6 +165,9 @@ impl Lines {
             Operation::Drain => ("drain", None),
             Operation::MoveLeader => ("moveLeader", None),
             Operation::ListSessions => ("listSessions", None),
+            Operation::AddUser => ("addUser", None),
+            Operation::RemoveUser => ("removeUser", None),
+            Operation::ChangePassword => ("changePassword", None),
             Operation::EndSession(session) => {
                 write_session(&mut self.text, session);
                 self.text.push(b'\t');
@@ -277,7 +284,8 @@ fn write_users(out: &mut Vec<u8>, ids: &[Id]) {
 /// Returns an identity's name, without the scheme or password hash.
 fn user_name(id: &Id) -> Option<&str> {
     let name = match id.scheme.as_str() {
-        access::SUPER => return None,
+        // The `digest` identity beside it has the name.
+        access::SUPER | access::KNOWN_USER => return None,
         access::DIGEST => id.id.split(':').next()?,
         _ => &id.id,
     };

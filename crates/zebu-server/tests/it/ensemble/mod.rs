@@ -21,6 +21,7 @@ mod reading;
 mod reconfiguration;
 mod sessions;
 mod settings;
+mod teams;
 
 use zebu_testkit::client::{Handshake, Op, Session};
 use zebu_testkit::wait::until;

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 
 use clap::Args;
-use serde_json::{Value as Json, json};
+use serde_json::json;
 use zebu_client::subtree::cautions::{self, PRICE, first_few};
-use zebu_client::subtree::{Action, Existing, Node, Number, Plan, Rise, Subtree, SubtreeError, Way};
+use zebu_client::subtree::{Action, Existing, Node, Plan, Subtree, SubtreeError, Way};
 use zebu_client::{Client, Servers};
 use zebu_proto::{ErrorCode, Owner};
 
@@ -15,6 +15,7 @@ use crate::common::exit_codes::Failure;
 use crate::common::interrupt::{self, Deferral};
 use crate::common::json::escaped;
 use crate::common::options::progress;
+use crate::common::plan::{self, with_plan};
 use crate::common::rises::{self, Counters};
 use crate::common::servers::unreachable;
 use crate::common::source::{failed, note, parse_path};
@@ -83,7 +84,7 @@ impl Restore {
         let mut out = BufWriter::new(io::stdout().lock());
         let result = match self.json {
             true => writeln!(out, "{}", escaped(with_plan(report, &plan))),
-            false => self.print_plan(&plan, &mut out),
+            false => plan::print(&plan, self.dry_run, &mut out),
         };
         printed(result.and_then(|()| out.flush()))?;
         for warning in warnings.iter().filter(|_| !self.json) {
@@ -209,49 +210,6 @@ impl Restore {
             "these znodes {state}: {named}. {outcome}. {remedy}, or restore only the missing znodes with --keep{moment}"
         ))
     }
-
-    fn print_plan(&self, plan: &Plan, out: &mut dyn Write) -> io::Result<()> {
-        for change in plan.changes() {
-            let remark = match change.action {
-                Action::Kept => "  (differs; --overwrite changes it)",
-                Action::Unreadable => "  (cannot be read)",
-                // After the work, only the nodes that still differ need attention.
-                _ if !self.dry_run => continue,
-                Action::Same => continue,
-                Action::Create => "",
-                Action::Update { acl: false, .. } => "  (data)",
-                Action::Update { data: false, .. } => "  (ACL)",
-                Action::Update { .. } => "  (data and ACL)",
-                Action::Ephemeral => "  (ephemeral)",
-            };
-            writeln!(out, "{:<6}  {}{remark}", verb(change.action), one_line(change.path))?;
-        }
-        // A version is worth a line only if it takes many writes.
-        let is_shown = |rise: &Rise| rise.is_planned() && (rise.number == Number::Counter || rise.way == Way::InSteps);
-        for (path, rise) in cautions::largest(plan, |rise| self.dry_run && is_shown(rise)) {
-            let (name, steps) = (cautions::name(rise.number), rise.steps());
-            writeln!(out, "raise   {}  ({name}, by {steps})", one_line(path))?;
-        }
-        let done = plan.summary();
-        writeln!(
-            out,
-            "{}: {} created, {} updated, {} already equal, {} different and kept, {}{} ephemeral and skipped.",
-            if self.dry_run {
-                "Dry run, nothing was changed. Nodes that would be"
-            } else {
-                "Nodes"
-            },
-            done.created,
-            done.updated,
-            done.same,
-            done.kept,
-            match done.unreadable {
-                0 => String::new(),
-                count => format!("{count} unreadable and kept, "),
-            },
-            done.ephemeral,
-        )
-    }
 }
 
 /// Warns of existing nodes that were persistent at the moment, and at whose paths nodes of another `kind` were created later.
@@ -298,39 +256,4 @@ fn warnings(plan: &Plan, moment: &str, keeps: bool) -> Vec<String> {
         .chain(cautions::of(plan))
         .chain([lost, unreadable, kept].into_iter().flatten())
         .collect()
-}
-
-fn with_plan(mut report: Json, plan: &Plan) -> Json {
-    let done = plan.summary();
-    report["nodes"] = json!({ "created": done.created, "updated": done.updated, "same": done.same, "kept": done.kept, "ephemeral": done.ephemeral });
-    if done.unreadable > 0 {
-        report["nodes"]["unreadable"] = json!(done.unreadable);
-    }
-    for (key, number) in [("counters", Number::Counter), ("versions", Number::Version)] {
-        let entry = |(path, rise): (&str, &Rise)| json!({ "path": path, "steps": rise.steps(), "atOnce": rise.way == Way::AtOnce });
-        let planned = cautions::largest(plan, |rise| rise.is_planned() && rise.number == number);
-        report[key] = planned.into_iter().map(entry).collect();
-    }
-    report["notKept"] = cautions::largest(plan, |rise| !rise.is_planned())
-        .into_iter()
-        .map(|(path, rise)| json!({ "path": path, "number": if rise.number == Number::Counter { "counter" } else { "version" }, "is": rise.from, "was": rise.to }))
-        .collect();
-    report["lostEphemerals"] = plan
-        .lost_ephemerals()
-        .map(|(path, session)| json!({ "path": path, "session": session.to_string() }))
-        .collect();
-    let changes = plan.changes().filter(|change| change.action != Action::Same);
-    report["changes"] = changes
-        .map(|change| json!({ "action": verb(change.action), "path": change.path }))
-        .collect();
-    report
-}
-
-const fn verb(action: Action) -> &'static str {
-    match action {
-        Action::Create => "create",
-        Action::Update { .. } => "update",
-        Action::Same | Action::Kept | Action::Unreadable => "keep",
-        Action::Ephemeral => "skip",
-    }
 }

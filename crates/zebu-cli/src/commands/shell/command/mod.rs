@@ -1,5 +1,6 @@
 //! Parses words into commands.
 
+pub(super) mod acls;
 pub(super) mod secrets;
 mod server;
 pub(super) mod trees;
@@ -15,6 +16,7 @@ use super::spec::{Spec, Verb};
 use super::words::{Word, quote};
 use crate::common::path::NodePath;
 use crate::common::{acl, options};
+use acls::AclEdit;
 use server::SERVER_FIRST;
 pub(super) use server::{check_last_words, is_address};
 use trees::{Route, Survey, Transfer, View};
@@ -61,6 +63,8 @@ pub(crate) enum Command {
         path: NodePath,
         limits: Vec<Limit>,
     },
+    /// `setAcl -add` or `setAcl -remove`.
+    EditAcl(AclEdit),
     Get {
         path: NodePath,
         form: DataForm,
@@ -89,7 +93,7 @@ pub(crate) enum Command {
     },
     History,
     ListQuota {
-        path: NodePath,
+        path: Option<NodePath>,
     },
     Ls {
         path: NodePath,
@@ -402,6 +406,10 @@ impl Given {
         Ok(NodePath::parse(&self.word())?)
     }
 
+    fn optional_path(&mut self) -> Result<Option<NodePath>, UsageError> {
+        Ok(self.next_word().map(|text| NodePath::parse(&text)).transpose()?)
+    }
+
     /// Returns the file of `get -f` or `set -f`.
     fn value_file(&self) -> Result<String, UsageError> {
         if self.has("b") || self.has("x") || self.arguments.len() > 1 {
@@ -474,7 +482,7 @@ impl Given {
             },
             Verb::GetAllChildrenNumber => Command::GetAllChildrenNumber { path: self.path()? },
             Verb::GetEphemerals => Command::GetEphemerals {
-                path: self.next_word().map(|text| NodePath::parse(&text)).transpose()?,
+                path: self.optional_path()?,
             },
             Verb::Help => Command::Help {
                 about: match self.next_word() {
@@ -483,7 +491,9 @@ impl Given {
                 },
             },
             Verb::History => Command::History,
-            Verb::ListQuota => Command::ListQuota { path: self.path()? },
+            Verb::ListQuota => Command::ListQuota {
+                path: self.optional_path()?,
+            },
             Verb::Ls => Command::Ls {
                 recursive: self.has("R"),
                 path: self.path()?,
@@ -531,6 +541,7 @@ impl Given {
                 },
                 stat,
             },
+            Verb::SetAcl if self.has("add") || self.has("remove") => Command::EditAcl(self.acl_edit()?),
             Verb::SetAcl => Command::SetAcl {
                 version: self.version()?,
                 recursive: self.has("R"),
@@ -548,7 +559,7 @@ impl Given {
             },
             Verb::Sync => Command::Sync { path: self.path()? },
             Verb::Tree => Command::Survey(self.survey(View::Tree)?),
-            Verb::Find => Command::Survey(self.survey(View::Find(self.filter()?))?),
+            Verb::Find => Command::Survey(self.survey(View::Find(self.filter()?.into()))?),
             Verb::Du => Command::Survey(self.survey(View::Usage {
                 with_units: self.has("h"),
             })?),

@@ -37,6 +37,10 @@ pub(crate) fn is_in(words: &[Word]) -> bool {
                     .any(|word| word.text.starts_with("auth:") && acl::has_secret(&word.text))
         }
         Ok(Some(Command::Transfer(transfer))) => transfer.acl.as_deref().is_some_and(has_hash),
+        Ok(Some(Command::EditAcl(_) | Command::Survey(_))) => {
+            let has_login = |word: &Word| ["digest:", "auth:"].iter().any(|scheme| word.text.contains(scheme));
+            words.iter().any(|word| has_login(word) && acl::has_secret(&word.text))
+        }
         Ok(_) => false,
         Err(_) => words
             .iter()

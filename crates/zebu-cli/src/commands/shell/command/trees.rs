@@ -6,6 +6,7 @@ use regex_lite::Regex;
 use zebu_client::subtree::{Changes, Existing};
 use zebu_proto::Acl;
 
+use super::acls::EntryPattern;
 use super::{Given, UsageError, choice};
 use crate::common::path::NodePath;
 use crate::common::rises::Counters;
@@ -24,7 +25,7 @@ pub(crate) struct Survey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum View {
     Tree,
-    Find(Filter),
+    Find(Box<Filter>),
     Usage { with_units: bool },
 }
 
@@ -33,12 +34,15 @@ pub(crate) enum View {
 pub(crate) struct Filter {
     pub(crate) name: Option<Pattern>,
     pub(crate) data: Option<Pattern>,
+    pub(crate) acl: Option<EntryPattern>,
     pub(crate) is_ephemeral: Option<bool>,
     /// Bounds for the time since the data was last set.
     pub(crate) older: Option<Duration>,
     pub(crate) newer: Option<Duration>,
     pub(crate) is_childless: bool,
     pub(crate) depth_min: usize,
+    /// Whether the ACLs of the nodes are shown.
+    pub(crate) prints_acl: bool,
     /// Whether the nodes are deleted.
     pub(crate) deletes: bool,
     /// Whether they are also deleted where a replacement cannot be noticed.
@@ -48,6 +52,18 @@ pub(crate) struct Filter {
 /// A regular expression that can be compared.
 #[derive(Clone, Debug)]
 pub(crate) struct Pattern(pub(crate) Regex);
+
+impl Pattern {
+    /// `text` is what the user has written for `regex`.
+    fn new(text: &str, regex: &str) -> Result<Self, UsageError> {
+        let compiled = Regex::new(regex).map(Self);
+        compiled.map_err(|error| UsageError::Pattern(text.into(), error.to_string()))
+    }
+
+    pub(super) fn of_glob(glob: &str) -> Result<Self, UsageError> {
+        Self::new(glob, &regex_of(glob))
+    }
+}
 
 impl PartialEq for Pattern {
     fn eq(&self, other: &Self) -> bool {
@@ -69,6 +85,8 @@ pub(crate) struct Transfer {
     pub(crate) counters: Option<Counters>,
     /// What a copy or an export does about changes of its source.
     pub(crate) changes: Changes,
+    /// Whether an import only shows its plan.
+    pub(crate) is_dry_run: bool,
 }
 
 /// Where the nodes of a [`Transfer`] come from and go. Without a file, the standard streams are used.
@@ -92,11 +110,6 @@ impl Given {
     }
 
     pub(super) fn filter(&self) -> Result<Filter, UsageError> {
-        let pattern = |text: &str, regex: &str| {
-            Regex::new(regex)
-                .map(Pattern)
-                .map_err(|error| UsageError::Pattern(text.into(), error.to_string()))
-        };
         let age = |option: &'static str| {
             let parse = |text| options::duration_with_unit(text).map_err(|_| UsageError::Duration(option, text.into()));
             self.value(option).map(parse).transpose()
@@ -110,6 +123,12 @@ impl Given {
                 "-delete takes no empty pattern; -data '^$' chooses znodes without data",
             ));
         }
+        // A delete cannot be made to depend on the ACL, which may change after the search.
+        if self.has("delete") && (self.has("acl") || self.has("printacl")) {
+            return Err(UsageError::Combination(
+                "-delete cannot be combined with -acl or -printacl",
+            ));
+        }
         let depth_min = self.number("mindepth", "depth", 0, i32::MAX.into())?;
         Ok(Filter {
             older: age("older")?,
@@ -118,11 +137,10 @@ impl Given {
             depth_min: depth_min.and_then(|depth| depth.try_into().ok()).unwrap_or(0),
             deletes: self.has("delete"),
             is_forced: self.has("force"),
-            name: self
-                .value("name")
-                .map(|glob| pattern(glob, &regex_of(glob)))
-                .transpose()?,
-            data: self.value("data").map(|regex| pattern(regex, regex)).transpose()?,
+            name: self.value("name").map(Pattern::of_glob).transpose()?,
+            data: self.value("data").map(|regex| Pattern::new(regex, regex)).transpose()?,
+            acl: self.value("acl").map(EntryPattern::parse).transpose()?,
+            prints_acl: self.has("printacl"),
             is_ephemeral: match self.value("type") {
                 None => None,
                 Some("e" | "ephemeral") => Some(true),
@@ -138,6 +156,7 @@ impl Given {
     ) -> Result<Transfer, UsageError> {
         Ok(Transfer {
             route: route(self)?,
+            is_dry_run: self.has("dry-run"),
             changes: if self.has("mixed") {
                 Changes::Accepted
             } else {

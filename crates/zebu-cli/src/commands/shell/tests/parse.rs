@@ -175,7 +175,7 @@ fn lines_are_parsed_into_commands() {
                 limits: vec![Limit::HardNodes],
             },
         ),
-        ("listquota /a", Command::ListQuota { path: a() }),
+        ("listquota /a", Command::ListQuota { path: Some(a()) }),
         ("printwatches", Command::PrintWatches { on: None }),
         ("printwatches off", Command::PrintWatches { on: Some(false) }),
         ("redo 3", Command::Redo { number: 3 }),

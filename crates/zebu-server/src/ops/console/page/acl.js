@@ -66,7 +66,7 @@ export async function askForAcl({ path, acl, stat }) {
     const text = `You would no longer be able to ${loses.join(", ")} here.${consequence}`;
     return { content: [element("p", { class: "warning", role: "alert" }, text), ...content], action: "Save anyway", style: "danger" };
   };
-  const note = element("p", { class: "detail" }, "Each znode has its own ACL: children do not inherit it. “create” and “delete” are about a znode's children.");
+  const note = element("p", { class: "detail" }, "Each znode has its own ACL, so this one does not protect the znodes below it. “create” and “delete” are about a znode's children.");
   const all = stat.numChildren > 0 ? option(below, "Replace the ACLs of all znodes below it too") : null;
   return (await askInSteps(`Access to ${visible(path)}`, [note, list, element("div", {}, more), all], "Save", review, () => send(false))) !== null;
 }

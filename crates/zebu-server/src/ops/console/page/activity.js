@@ -2,7 +2,7 @@
 // The busiest paths and clients of the whole ensemble.
 
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { figure, visible, watchesOf } from "./format.js";
+import { clientName, figure, visible, watchesOf } from "./format.js";
 import { nodeAddress, parentPath, sessionLink } from "./links.js";
 import { read } from "./server.js";
 
@@ -55,7 +55,7 @@ export class Activity {
     this.paths.show([...paths.values()], ({ path }) => [{ key: path, make: () => [link(path)] }]);
     const clients = servers.flatMap(({ id, clients }) => (clients ?? []).map((client) => ({ ...client, id })));
     const session = (id) => ({ key: `${id}`, make: () => (id ? [sessionLink(id)] : []) });
-    this.clients.show(clients, (client) => [visible(client.address), session(client.session), `${client.id ?? "this"}`, watchesOf(client)]);
+    this.clients.show(clients, (client) => [clientName(client), session(client.session), `${client.id ?? "this"}`, watchesOf(client)]);
   }
 }
 

@@ -2,7 +2,7 @@
 // The clients of this server, and the nodes that are watched most.
 
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { counted, duration, figure, number, watchesOf } from "./format.js";
+import { clientName, counted, duration, figure, number, watchesOf } from "./format.js";
 import { pathLink, sessionLink } from "./links.js";
 import { read } from "./server.js";
 
@@ -70,7 +70,7 @@ export class Clients {
     setAttribute(this.clients.whole, "hidden", clients.length === 0);
     setAttribute(this.more, "hidden", clients.length >= connections || clients.length < this.shown);
     updateRows(this.clients.body, CLIENTS, clients, (client) => [
-      client.address,
+      clientName(client),
       { key: `${client.session}`, make: () => [client.session ? sessionLink(client.session) : "none yet"] },
       duration(client.connectedMs),
       number(client.requests),

@@ -104,3 +104,12 @@ export function hexDump(raw) {
   }
   return lines.join("\n");
 }
+
+/**
+ * Names a client by its address, and by its user if the server has told that.
+ * @param {{ address: string, user?: string | null }} client
+ * @returns {string}
+ */
+export function clientName({ address, user }) {
+  return visible(user ? `${address} (${user})` : address);
+}

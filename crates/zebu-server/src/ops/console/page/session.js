@@ -3,7 +3,7 @@
 
 import { ask } from "./dialogs.js";
 import { button, element, setAttribute, setText, table, updateRows } from "./dom.js";
-import { counted, duration, number, visible } from "./format.js";
+import { clientName, counted, duration, number, visible } from "./format.js";
 import { pathLink } from "./links.js";
 import { change, isSuperuser, read } from "./server.js";
 
@@ -21,7 +21,7 @@ export function describeClient(answer, session) {
   const client = connectionOf(answer, session);
   if (client) {
     const server = client.id === null ? "this server" : `server ${client.id}`;
-    return `${client.address}, connected to ${server} for ${duration(client.connectedMs)}`;
+    return `${clientName(client)}, connected to ${server} for ${duration(client.connectedMs)}`;
   }
   const silent = answer.servers.filter(({ error }) => error).map(({ id, error }) => `server ${id}: ${error}`);
   return silent.length > 0 ? `not found (${silent.join("; ")})` : "not connected; its session ends unless it comes back";
