@@ -14,7 +14,7 @@ ours:
   ".image": [debug, digest, pullPolicy, pullSecrets, registry, repository, tag]
   ".autopurge": [purgeInterval, snapRetainCount]
   ".auth": [client, quorum, requireLogin, superuser]
-  ".auth.client": [clientPassword, clientUser, enabled, existingSecret, serverPasswords, serverUsers]
+  ".auth.client": [clientPassword, clientUser, enabled, existingSecret, serverPasswords, serverUsers, teams]
   ".auth.quorum": [enabled, existingSecret, learnerPassword, learnerUser, serverPasswords, serverUsers]
   ".auth.superuser": [existingSecret]
   ".tls": [client, quorum, resources, resourcesPreset]

@@ -56,12 +56,14 @@ dataLogDir: ""
 auth:
   # Admit only the users in client.serverUsers (default: app), with a digest or SASL login. Turns on client and quorum.
   requireLogin: false
-  # SASL for clients. The installation gives the top nodes to serverUsers.
+  # SASL for clients. The installation gives the top nodes to serverUsers, except to teams.
   client:
     enabled: false
     # Lists between commas, in the same order. Missing passwords are generated.
     serverUsers: ""
     serverPasswords: ""
+    # Those of these users who are no administrators. Turns on acl.inherit.
+    teams: ""
     # The one of these users as which the chart's jobs log in.
     clientUser: ""
     clientPassword: ""

@@ -296,6 +296,19 @@ def test_one_value_requires_logins_of_clients_and_servers():
         render("auth.requireLogin=true,auth.client.serverUsers=a,auth.client.clientUser=b")
 
 
+def test_teams_are_users_but_no_administrators():
+    def with_teams(teams):
+        return render(auth={"requireLogin": True, "client": {"serverUsers": "ops,shop,bank", "teams": teams}})
+
+    objects = with_teams("shop,bank")
+    [job] = [one for name, one in objects.items() if name.startswith("Job-protect")]
+    assert {"ops", "--team=shop", "--team=bank"} <= set(job["spec"]["template"]["spec"]["containers"][0]["args"])
+    assert "acl.inherit=true" in lines(objects)
+    for teams in "ops", "shpo":
+        with pytest.raises(Failed, match="must be in serverUsers"):
+            with_teams(teams)
+
+
 def lists_root(address, login):
     client = KazooClient(address, auth_data=[("digest", login)])
     client.start()

@@ -158,6 +158,9 @@ java.security.auth.login.config: /conf/jaas.conf
 {{- if $auth.client.enabled }}
 authProvider.1: org.apache.zookeeper.server.auth.SASLAuthenticationProvider
 {{- end }}
+{{- if $auth.client.teams }}
+acl.inherit: true
+{{- end }}
 {{- if $auth.requireLogin }}
 digest.checkPasswords: true
 enforce.auth.enabled: true

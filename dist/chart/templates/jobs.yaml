@@ -29,6 +29,9 @@
 {{- $isHeldBack := and (not $values.auth.client.enabled) (contains "enforce.auth.enabled=false" (include "zebu.settings" .)) }}
 {{- if and $client.enabled (not $isHeldBack) }}
   {{- $arguments := regexSplit "[,; ]" $client.serverUsers -1 | compact }}
+  {{- range regexSplit "[,; ]" ($client.teams | default "") -1 | compact }}
+    {{- $arguments = append $arguments (print "--team=" .) }}
+  {{- end }}
   {{- if include "zebu.checksPasswords" . }}
     {{- $_ := set $secrets "client-auth" (include "zebu.secretName" (list . $client.existingSecret "client-auth")) }}
     {{- $arguments = append $arguments "--passwords=/etc/zebu/client-auth/server-password" }}
