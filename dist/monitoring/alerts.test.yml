@@ -223,6 +223,30 @@ tests:
               runbook: docs/troubleshooting.md#a-certificate-expires
   - interval: 1m
     input_series:
+      - { series: 'zebu_serving{job="zebu", instance="a"}', values: '1x60' }
+      - { series: 'quota_exceeded_error_per_namespace{job="zebu", instance="a", key="shop"}', values: '3x19 4+1x40' }
+      - { series: 'auth_failed_count{job="zebu", instance="a"}', values: '5x19 25+20x40' }
+    alert_rule_test:
+      - { alertname: ZebuQuotaExceeded, eval_time: 20m }
+      - alertname: ZebuQuotaExceeded
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a, key: shop }
+            exp_annotations:
+              summary: A quota at or below /shop refuses writes on a
+              description: listquota in zebu shell shows all quotas and their usage.
+              runbook: docs/troubleshooting.md#quotaexceeded
+      - { alertname: ZebuFailedLogins, eval_time: 20m }
+      - alertname: ZebuFailedLogins
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: zebu, instance: a }
+            exp_annotations:
+              summary: More than ten logins have failed on a in ten minutes
+              description: The server's log has the addresses.
+              runbook: docs/troubleshooting.md#noauth-authfailed-or-tls-errors
+  - interval: 1m
+    input_series:
       - { series: 'zebu_near_limit_ratio{job="all", service="orders", instance="a", kind="children", path="/queue"}', values: '_x19 0.8x40' }
       - { series: 'zebu_near_limit_ratio{job="all", service="orders", instance="b", kind="children", path="/queue"}', values: '_x19 0.8x40' }
       - { series: 'zebu_near_limit_ratio{job="all", service="users", instance="c", kind="reply"}', values: '_x19 1.5x40' }

@@ -159,6 +159,25 @@ groups:
             is at {{ $value | humanizePercentage }} of its limit ({{ $labels.kind }})
           description: zebu doctor and the servers' logs name the path and the remedy.
           runbook: docs/troubleshooting.md#packet-len-is-out-of-range-or-badarguments
+      - alert: ZebuQuotaExceeded
+        # The counter has the second name if the server uses the metric names of ZooKeeper 3.10.
+        expr: >-
+          (increase(quota_exceeded_error_per_namespace[10m]) > 0 or increase(quota_exceeded_error_per_namespace_total[10m]) > 0)
+          and ignoring (key) zebu_serving
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A quota at or below /{{ $labels.key }} refuses writes on {{ $labels.instance }}"
+          description: listquota in zebu shell shows all quotas and their usage.
+          runbook: docs/troubleshooting.md#quotaexceeded
+      - alert: ZebuFailedLogins
+        expr: delta(auth_failed_count[10m]) > 10 and zebu_serving
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "More than ten logins have failed on {{ $labels.instance }} in ten minutes"
+          description: The server's log has the addresses.
+          runbook: docs/troubleshooting.md#noauth-authfailed-or-tls-errors
       - alert: ZebuSlowDisk
         expr: histogram_quantile(0.99, rate(zebu_log_flush_seconds_bucket[5m])) > 0.25
         for: 10m

@@ -10,9 +10,10 @@ use serde_json::Value;
 use super::prometheus::Prometheus;
 use crate::harness::context::Context;
 
-/// Metrics in the rules that the ensemble of this suite lacks, because it has no TLS, no backup and no large nodes.
-const ABSENT: [&str; 3] = [
+/// Metrics in the rules that the ensemble of this suite lacks, because it has no TLS, no hard quota, no backup and no large nodes.
+const ABSENT: [&str; 4] = [
     "certificate_seconds_left",
+    "quota_exceeded_error_per_namespace",
     "zebu_backup_lag_seconds",
     "zebu_near_limit_ratio",
 ];
