@@ -23,8 +23,9 @@ const FOREIGN: &str = "
     client.add_listener components.zookeeper default_acl dubbo.registry.password dubbo.registry.username file.encoding
     generateSerialID httpGet https_proxy named_collections_storage notLeader outputDirectory
     pulsar_metadata.userProvidedZookeepers quorum_reads scrape_configs spec.image spec.replicas
-    spec.zookeeperRef.provided.image static_configs storageType subjectAltName system.mutations system.replication_queue
-    system.zookeeper_info tcpSocket tls.resources user_shop2 zknode.data zoo_create2_op_init";
+    spec.zookeeperRef.provided.image static_configs storageType storm.nimbus.zookeeper.acls.check
+    storm.nimbus.zookeeper.acls.fixup subjectAltName system.mutations system.replication_queue
+    system.zookeeper_info tcpSocket tls.resources previous_shop zknode.data zoo_create2_op_init";
 /// Names of zebu that are in none of its strings: fields of log lines and of JSON, and the fixtures for pytest.
 const FIELDS: &str = "
     admin_port apply_ms disk_ms error.code generator_cpu_us_per_op in_flight latency_us metrics_port ops_per_second over_ms
