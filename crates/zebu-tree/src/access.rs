@@ -69,7 +69,8 @@ pub fn scheme_in_acls(id: &Id) -> &str {
 pub(crate) fn inherits(requested: &RequestedAcl, parent_path: &str, parent: &AclList, settings: &Settings) -> bool {
     // Java refuses to create a znode with an empty ACL, but its files may have one.
     let has_heir = matches!(requested, RequestedAcl::List(list) if list.is_open()) && !parent.is_empty();
-    has_heir && ((settings.inherits_acls && parent_path != "/") || quota::limited_path(parent_path).is_some())
+    has_heir
+        && ((settings.inherits_acls && !matches!(parent_path, "" | "/")) || quota::limited_path(parent_path).is_some())
 }
 
 /// Counts an ACL that a request did not contain against the bytes by which its transaction may still grow.
@@ -436,6 +437,23 @@ mod tests {
             both
         );
         assert_eq!(fix(entry(KNOWN_USER, "bob"), &ids), Err(ErrorCode::InvalidAcl));
+    }
+
+    #[test]
+    fn children_of_the_root_never_inherit_and_quotas_always_do() {
+        let (open, parent) = (
+            RequestedAcl::List(AclList::OPEN),
+            AclList::new(vec![Acl::new(Perms::ALL, SASL, "bob")]),
+        );
+        let heirs = [false, true].map(|inherits_acls| {
+            let settings = Settings {
+                inherits_acls,
+                ..Settings::default()
+            };
+            ["/a", "/a/b", "/zookeeper/quota/a"]
+                .map(|path| inherits(&open, zebu_proto::path::split(path).unwrap().0, &parent, &settings))
+        });
+        assert_eq!(heirs, [[false, false, true], [false, true, true]]);
     }
 
     #[test]

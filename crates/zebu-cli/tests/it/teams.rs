@@ -61,6 +61,8 @@ fn copies_and_given_acls_stay_open_below_a_parent_that_passes_its_acl_on() {
          && zebu shell create /shop/open/own '' auth::cdrwa && zebu put --acl world:anyone:cdrwa /shop/open/own/b 1 \
          && zebu shell cp /shop/open /shop/copy && zebu shell mv /shop/copy /shop/moved"
     ));
+    let top = shared.operator("zebu shell create /top >/dev/null && zebu shell find /top -printacl");
+    assert_eq!(top, "world:anyone:cdrwa  /top\n");
     let open = shared.operator("zebu shell find /shop -acl world");
     let expected = ["moved", "open"].map(|top| format!("/shop/{top}\n/shop/{top}/a\n/shop/{top}/own/b\n"));
     assert_eq!(open, expected.concat());
