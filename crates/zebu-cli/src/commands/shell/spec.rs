@@ -609,7 +609,7 @@ pub(crate) const COMMANDS: &[Spec] = &[
         examples: &[
             "setAcl /app world:anyone:r,ip:10.0.0.0/8:cdrwa",
             "setAcl -R /app auth::cdrwa",
-            "setAcl -R -add /app sasl:shop:cdrwa",
+            "setAcl -R -add /app ip:10.0.0.0/8:r",
             "setAcl -R -remove /app digest:shop",
         ],
     },
