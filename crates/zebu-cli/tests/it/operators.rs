@@ -199,7 +199,8 @@ fn ensemble_of_stackable_serves_tls_and_plain_text_on_one_port() {
     let certificate = ensemble.certificate("server_tls/keystore.p12", "p1");
     ensemble.serves(&ensemble.members.ensemble.clients(), &strings(&certificate));
     let mut probe = Command::new(env!("CARGO_BIN_EXE_zebu"));
-    let probe = probe.args(["word", "srvr", &ensemble.members.address(1).to_string()]);
+    // This server is known to serve. The one in the middle may still be joining.
+    let probe = probe.args(["word", "srvr", &ensemble.members.address(2).to_string()]);
     assert!(probe.output().unwrap().status.success());
 }
 
