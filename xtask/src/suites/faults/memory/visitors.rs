@@ -68,12 +68,19 @@ fn visit(site: &Site, route: &str, body: &[u8]) -> Result<()> {
         &create_if_not_exists(VISITED, &[], Mode::Persistent),
     )?;
     let line = format!("{}&path={VISITED}", route.replacen(' ', " /console/data/", 1));
-    let send = || {
+    let send = |may_lack_room: bool| {
         let response = http(site, &line, body)?;
-        ensure!([200, 409].contains(&response.status), "{}", response.text());
+        let lacks_room = may_lack_room && response.text().contains("NotReadOnly");
+        ensure!(
+            [200, 409].contains(&response.status) || lacks_room,
+            "{}",
+            response.text()
+        );
         Ok(())
     };
-    at_once(0..CROWD, |_| send())?;
+    // The crowd can take the process so near its limit that growth is refused. A single visitor must get through.
+    at_once(0..CROWD, |_| send(true))?;
+    site.until("there is room", || send(false))?;
     // These would keep their room for longer than a request of this suite waits.
     let _slow = at_once(0..SLOW_VISITORS, |_| {
         let (mut socket, login, length) = (TcpStream::connect(site.admin())?, superuser::AUTHORIZATION, body.len());
@@ -91,7 +98,7 @@ fn visit(site: &Site, route: &str, body: &[u8]) -> Result<()> {
     )?
     .success()?;
     if route.starts_with("PUT acl") {
-        send()?;
+        site.until("there is room", || send(false))?;
     }
     janitor.must(&Op::delete(VISITED, -1))?;
     Ok(janitor.close()?)
