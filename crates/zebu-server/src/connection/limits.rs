@@ -390,10 +390,13 @@ impl Limits {
     }
 
     /// Returns how many more reads the node thread may get without a look at the length of their replies. It cannot wait
-    /// for room, so all requests in flight count as reads of the longest data that is copied.
+    /// for room, so all requests in flight count as reads of the longest data that is copied. Their replies must still fit
+    /// if other threads have made memory [tight](Self::is_tight) in the meantime.
     pub(crate) fn room_for_reads(&self) -> usize {
-        let free = self.unsent_bytes_hard_max.get().saturating_sub(self.unsent_total());
-        (free / 2 / SHARED_BYTES_MIN).saturating_sub(self.outstanding())
+        let max = self.unsent_bytes_hard_max.get();
+        let above_tight = max.saturating_sub(self.unsent_bytes_max.get());
+        let bytes = (max.saturating_sub(self.unsent_total()) / 2).min(above_tight / 4 * 3);
+        (bytes / SHARED_BYTES_MIN).saturating_sub(self.outstanding())
     }
 
     /// Returns whether a connection whose socket is full has so much unsent output that it must be closed. `copied` is the
@@ -594,6 +597,19 @@ mod tests {
             [0, 14]
         );
         assert!(!limits.is_hopeless(MIB, || 100 << 20) && limits.is_hopeless(MIB, || 29 << 20));
+    }
+
+    #[test]
+    fn reads_in_flight_fit_after_other_threads_have_answered_all_they_may() {
+        for limit_mib in [32, 64, 256, 8192] {
+            let limits = Limits::default().within(MemoryShares::of(limit_mib << 20));
+            let in_flight = limits.room_for_reads() * SHARED_BYTES_MIN;
+            while !limits.is_tight() {
+                limits.unsent(0, 32 << 10);
+            }
+            limits.unsent(0, in_flight);
+            assert!(in_flight == 0 || !limits.is_hopeless(1 << 20, || 0), "{limit_mib} MiB");
+        }
     }
 
     #[test]
