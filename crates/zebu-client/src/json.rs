@@ -6,7 +6,8 @@ use std::fmt::{Display, Write as _};
 pub fn escaped(document: impl Display) -> String {
     let is_control = |c: char| c.is_control() && c > ' ';
     let text = document.to_string();
-    if !text.contains(is_control) {
+    // In UTF-8, these are the first bytes of those characters. Searching for a byte is much faster than decoding.
+    if !text.as_bytes().contains(&0x7f) && !text.as_bytes().contains(&0xc2) {
         return text;
     }
     let mut escaped = String::with_capacity(text.len());

@@ -215,7 +215,7 @@ pub(crate) fn local(time: WallMillis) -> String {
 
 /// Formats a time for JSON.
 pub(crate) fn rfc_3339(time: WallMillis) -> String {
-    date::date(time.0, &TimeZone::system(), "%FT%T%.3f%:z")
+    date::date(time.0, &TimeZone::system(), date::RFC_3339)
 }
 
 fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {

@@ -7,27 +7,49 @@ use crate::common::json;
 /// Escapes control characters, so that foreign text cannot inject extra lines or terminal escape sequences.
 pub(crate) fn one_line(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
-    for c in text.chars() {
-        // These characters break a line too, or reverse the order in which the rest of it is shown.
-        match c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
-            true => shown.extend(c.escape_default()),
-            false => shown.push(c),
-        }
-    }
+    push_one_line(&mut shown, text);
     shown
+}
+
+/// Appends what [`one_line`] returns.
+pub(crate) fn push_one_line(shown: &mut String, text: &str) {
+    // These characters break a line too, or reverse the order in which the rest of it is shown.
+    let is_special = |c: char| c.is_control() || matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+    let mut rest = text;
+    while let Some((before, c, after)) = split_at_special(rest, is_special) {
+        shown.push_str(before);
+        shown.extend(c.escape_default());
+        rest = after;
+    }
+    shown.push_str(rest);
+}
+
+/// Splits the text at its first special character. Printable ASCII is never special, and is skipped without decoding.
+fn split_at_special(text: &str, is_special: impl Fn(char) -> bool) -> Option<(&str, char, &str)> {
+    let (bytes, mut at) = (text.as_bytes(), 0);
+    loop {
+        while at < bytes.len() && matches!(bytes[at], b' '..=b'~') {
+            at += 1;
+        }
+        let c = text[at..].chars().next()?;
+        if is_special(c) {
+            return Some((&text[..at], c, &text[at + c.len_utf8()..]));
+        }
+        at += c.len_utf8();
+    }
 }
 
 /// Replaces control characters and invalid UTF-8 with `\xNN`.
 pub(crate) fn visible(bytes: &[u8]) -> Vec<u8> {
     let mut shown = Vec::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            if c.is_control() && !matches!(c, '\n' | '\t') {
-                shown.extend(format!("\\x{:02x}", u32::from(c)).bytes());
-            } else {
-                shown.extend(c.encode_utf8(&mut [0; 4]).bytes());
-            }
+        let mut rest = chunk.valid();
+        while let Some((before, c, after)) = split_at_special(rest, |c| c.is_control() && !matches!(c, '\n' | '\t')) {
+            shown.extend_from_slice(before.as_bytes());
+            shown.extend(format!("\\x{:02x}", u32::from(c)).bytes());
+            rest = after;
         }
+        shown.extend_from_slice(rest.as_bytes());
         for byte in chunk.invalid() {
             shown.extend(format!("\\x{byte:02x}").bytes());
         }
@@ -74,4 +96,17 @@ pub(crate) fn say(name: &str, text: impl Display) {
 pub(crate) fn quoted(word: &str) -> String {
     let quoted = shlex::Quoter::new().allow_nul(true).quote(word);
     quoted.unwrap_or_default().into_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn special_characters_are_escaped_wherever_they_stand() {
+        let text = "\na ~\u{7f}ä\u{85}\u{202e}订\tz\x1b";
+        assert_eq!(one_line(text), r"\na ~\u{7f}ä\u{85}\u{202e}订\tz\u{1b}");
+        let shown = visible(&[text.as_bytes(), b"\xffend"].concat());
+        assert_eq!(shown, "\na ~\\x7fä\\x85\u{202e}订\tz\\x1b\\xffend".as_bytes());
+    }
 }

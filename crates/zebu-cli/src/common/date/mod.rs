@@ -40,6 +40,10 @@ pub(crate) const WITH_WEEKDAY: &str = "%a %b %d %H:%M:%S %Z %Y";
 pub(crate) const MEDIUM: &str = "%b %-d, %Y, %-I:%M:%S %p";
 /// `11/23/26, 3:47:47 PM UTC`
 pub(crate) const SHORT: &str = "%-m/%-d/%y, %-I:%M:%S %p %Z";
+/// `2026-01-31 14:05:00.123 +01:00`, which [`parse`] reads back.
+pub(crate) const MOMENT: &str = "%F %T%.3f %:z";
+/// `2026-01-31T14:05:00.123+01:00`
+pub(crate) const RFC_3339: &str = "%FT%T%.3f%:z";
 
 /// Formats a time given in milliseconds since 1970. Servers and files may supply values that are not valid dates; these
 /// are printed as raw milliseconds.
@@ -50,9 +54,46 @@ pub(crate) fn date(ms: i64, zone: &TimeZone, format: &str) -> String {
     )
 }
 
-/// Formats a time as `2026-01-31 14:05:00.123 +01:00`, which [`parse`] reads back.
+/// Formats a time as [`MOMENT`].
 pub(crate) fn moment(ms: i64, zone: &TimeZone) -> String {
-    date(ms, zone, "%F %T%.3f %:z")
+    date(ms, zone, MOMENT)
+}
+
+/// Formats many times as [`date`] does, but works out the calendar only when the second changes.
+pub(crate) struct Formatter {
+    zone: TimeZone,
+    /// Its only dot is that of `%.3f`.
+    format: &'static str,
+    /// The second of the last time, and the place of the milliseconds in `text`.
+    last: Option<(i64, usize)>,
+    text: String,
+}
+
+impl Formatter {
+    /// `format` is [`MOMENT`] or [`RFC_3339`].
+    pub(crate) const fn new(zone: TimeZone, format: &'static str) -> Self {
+        Self {
+            zone,
+            format,
+            last: None,
+            text: String::new(),
+        }
+    }
+
+    pub(crate) fn format(&mut self, ms: i64) -> &str {
+        let second = ms.div_euclid(1000);
+        match self.last {
+            Some((last, at)) if last == second => {
+                self.text
+                    .replace_range(at..at + 3, &format!("{:03}", ms.rem_euclid(1000)));
+            }
+            _ => {
+                self.text = date(ms, &self.zone, self.format);
+                self.last = self.text.find('.').map(|dot| (second, dot + 1));
+            }
+        }
+        &self.text
+    }
 }
 
 /// Reads a time from the command line. Without a zone, it is this machine's local time.
@@ -175,6 +216,20 @@ fn named_zone(name: &str, civil: DateTime, now: &ZonedDateTime) -> Option<TimeZo
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn formatter_gives_the_same_text_for_a_time_whatever_came_before() {
+        let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+        let clocks_change = "2026-03-29T01:00:00Z".parse::<Timestamp>().unwrap().as_millisecond();
+        for format in [MOMENT, RFC_3339] {
+            let mut formatter = Formatter::new(zone.clone(), format);
+            for around in [0, clocks_change, i64::MAX - 2000] {
+                for ms in [-1001, -1000, -999, -1, 0, 7, 999, 42, 1000].map(|step| around + step) {
+                    assert_eq!(formatter.format(ms), date(ms, &zone, format));
+                }
+            }
+        }
+    }
 
     fn read(text: &str) -> Result<String, String> {
         let zone = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();

@@ -1,22 +1,21 @@
 //! `zebu history`: who changed a node, when, and to what.
 
+mod entries;
 mod undo;
 
 use std::io::{self, BufWriter, IsTerminal, Write};
 use std::ops::ControlFlow;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use clap::Args;
 use serde_json::{Value as Json, json};
 use zebu_backup::past::{Change, ChangeKind, Listed, Query, Warning};
 use zebu_client::Servers;
 use zebu_client::subtree::relative;
-use zebu_proto::{AclList, Owner, Value, WallMillis, Zxid};
+use zebu_proto::{WallMillis, Zxid};
 
+use self::entries::{Entries, Form};
 use self::undo::{Deletions, Undo};
 use super::printed;
-use crate::common::acl::letters;
 use crate::common::date;
 use crate::common::exit_codes::{self, Failure};
 use crate::common::json::escaped;
@@ -24,10 +23,10 @@ use crate::common::path::Chroot;
 use crate::common::protection::ProtectionOptions;
 use crate::common::servers::ServerOption;
 use crate::common::source::{SourceOptions, failed, local, note, parse_path, path_argument, rfc_3339};
-use crate::common::text::{one_line, quoted};
+use crate::common::text::quoted;
 
-/// Number of bytes of a value that are shown without `--full`.
-const SHOWN_BYTES: usize = 200;
+/// A history can have millions of lines, so they are written in large pieces.
+const OUTPUT_BYTES: usize = 64 << 10;
 
 /// List the changes of a znode and of everything below it.
 ///
@@ -113,7 +112,12 @@ impl History {
         }
         let reading = self.source.open()?;
         let is_terminal = io::stdout().is_terminal();
-        let mut out = BufWriter::new(io::stdout().lock());
+        let mut out = BufWriter::with_capacity(OUTPUT_BYTES, io::stdout().lock());
+        let mut entries = Entries::new(match (self.json, self.full) {
+            (true, _) => Form::Json,
+            (false, true) => Form::Full,
+            (false, false) => Form::Short,
+        });
         let mut seen = Seen::default();
         if self.json {
             printed(write!(out, "{{\"changes\":["))?;
@@ -122,10 +126,11 @@ impl History {
             let shares_screen =
                 matches!(listed, Listed::Warning(_)) || is_terminal && matches!(listed, Listed::Change(_));
             let result = match shares_screen {
-                true => reading
-                    .bar
-                    .suspend(|| self.print(listed, &mut seen, &mut out).and_then(|()| out.flush())),
-                false => self.print(listed, &mut seen, &mut out),
+                true => reading.bar.suspend(|| {
+                    self.print(listed, &mut seen, &mut entries, &mut out)
+                        .and_then(|()| out.flush())
+                }),
+                false => self.print(listed, &mut seen, &mut entries, &mut out),
             };
             result.map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });
@@ -143,7 +148,7 @@ impl History {
         }
     }
 
-    fn print(&self, listed: Listed<'_>, seen: &mut Seen, out: &mut dyn Write) -> io::Result<()> {
+    fn print(&self, listed: Listed<'_>, seen: &mut Seen, entries: &mut Entries, out: &mut dyn Write) -> io::Result<()> {
         match listed {
             Listed::Start(header) => seen.start = Some((header.zxid, header.time)),
             Listed::Warning(warning) => {
@@ -158,15 +163,10 @@ impl History {
                     path: self.chroot.strip(change.path),
                     ..change
                 };
-                match self.json {
-                    true => write!(
-                        out,
-                        "{}\n{}",
-                        if seen.changes == 0 { "" } else { "," },
-                        escaped(document(&shown))
-                    )?,
-                    false => writeln!(out, "{}", one_line(&self.line(&shown)))?,
+                if self.json {
+                    out.write_all(if seen.changes == 0 { b"\n" } else { b",\n" })?;
                 }
+                entries.write(&shown, out)?;
                 seen.changes += 1;
                 seen.has_deletion |= matches!(change.kind, ChangeKind::Deleted) && change.path == self.path;
                 self.track(&change, seen);
@@ -278,45 +278,6 @@ impl History {
         }
         Ok(())
     }
-
-    fn line(&self, change: &Change<'_>) -> String {
-        let details = match change.kind {
-            ChangeKind::Created(data, _, Owner::None) => format!("  {}", self.value(data)),
-            ChangeKind::Created(data, _, owner) => format!("  {} ({})", self.value(data), mode(owner)),
-            ChangeKind::Data(data, version) => format!("  {} (version {version})", self.value(data)),
-            ChangeKind::Acl(list, _) => format!("  {}", acl(list).join(",")),
-            ChangeKind::Deleted => String::new(),
-            ChangeKind::SessionEnded => "  (session ended)".into(),
-            ChangeKind::Expired => "  (expired)".into(),
-        };
-        let Change { header, path, kind } = change;
-        format!(
-            "{}  {}  session {}  {:<6}  {path}{details}",
-            local(header.time),
-            header.zxid,
-            header.session,
-            action(*kind)
-        )
-    }
-
-    fn value(&self, value: &Value) -> String {
-        let Some(bytes) = value.as_option() else {
-            return "null".into();
-        };
-        let len = if self.full {
-            bytes.len()
-        } else {
-            bytes.len().min(SHOWN_BYTES)
-        };
-        let chunks = bytes[..len].utf8_chunks();
-        let text: String = chunks
-            .map(|chunk| format!("{}{}", chunk.valid(), chunk.invalid().escape_ascii()))
-            .collect();
-        match len < bytes.len() {
-            true => format!("'{text}'... ({} bytes)", bytes.len()),
-            false => format!("'{text}'"),
-        }
-    }
 }
 
 /// What the list has had so far.
@@ -328,59 +289,4 @@ struct Seen {
     /// Whether a client's delete of the node itself was listed.
     has_deletion: bool,
     deletions: Deletions,
-}
-
-fn document(change: &Change<'_>) -> Json {
-    let mut entry = json!({
-        "time": rfc_3339(change.header.time),
-        "zxid": change.header.zxid.to_string(),
-        "before": change.before().to_string(),
-        "session": change.header.session.to_string(),
-        "action": action(change.kind),
-        "path": change.path,
-    });
-    if let ChangeKind::Created(data, ..) | ChangeKind::Data(data, _) = change.kind {
-        match data.as_option().map(str::from_utf8).transpose() {
-            Ok(text) => entry["data"] = json!(text),
-            Err(_) => entry["dataBase64"] = json!(BASE64.encode(data)),
-        }
-    }
-    if let ChangeKind::Created(_, list, _) | ChangeKind::Acl(list, _) = change.kind {
-        entry["acl"] = json!(acl(list));
-    }
-    match change.kind {
-        ChangeKind::Created(.., owner) => entry["mode"] = json!(mode(owner)),
-        ChangeKind::Data(_, version) => entry["version"] = json!(version),
-        ChangeKind::Acl(_, version) => entry["aversion"] = json!(version),
-        ChangeKind::Deleted => entry["cause"] = json!("client"),
-        ChangeKind::SessionEnded => entry["cause"] = json!("sessionEnded"),
-        ChangeKind::Expired => entry["cause"] = json!("expired"),
-    }
-    entry
-}
-
-/// Returns the name of the shell's command that makes such a change.
-const fn action(kind: ChangeKind<'_>) -> &'static str {
-    match kind {
-        ChangeKind::Created(..) => "create",
-        ChangeKind::Data(..) => "set",
-        ChangeKind::Acl(..) => "setAcl",
-        ChangeKind::Deleted | ChangeKind::SessionEnded | ChangeKind::Expired => "delete",
-    }
-}
-
-const fn mode(owner: Owner) -> &'static str {
-    match owner {
-        Owner::None => "persistent",
-        Owner::Session(_) => "ephemeral",
-        Owner::Container => "container",
-        Owner::Ttl(_) => "ttl",
-    }
-}
-
-fn acl(list: &AclList) -> Vec<String> {
-    list.to_vec()
-        .iter()
-        .map(|entry| format!("{}:{}:{}", entry.id.scheme, entry.id.id, letters(entry.perms)))
-        .collect()
 }
