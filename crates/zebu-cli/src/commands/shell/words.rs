@@ -5,10 +5,10 @@
 //! backslashes are ordinary characters, as in zkCli. JSON and Windows paths therefore need no escaping: `set /a
 //! {"x":1}`. Adjacent quoted parts form one word: `'it'"'"'s'`.
 //!
-//! A line may contain invalid UTF-8, because node data can be arbitrary bytes.
+//! A line may contain invalid UTF-8, because node data can be arbitrary bytes. Quotes, blanks and backslashes are ASCII,
+//! so the line is searched byte by byte.
 
-use std::iter::Peekable;
-
+use memchr::{memchr, memchr_iter, memchr2, memchr3};
 use thiserror::Error;
 
 /// A word of a command line. If any part of it was quoted, the word is never treated as an option.
@@ -76,7 +76,9 @@ pub(crate) enum Stray {
 
 /// Finds a stray quote in a command.
 pub(crate) fn stray_quote(command: &[u8]) -> Option<Stray> {
+    memchr2(b'"', b'\'', command)?;
     let Cut { unquoted, glued, .. } = cut(command);
+    let unquoted = unquoted.concat();
     let unpaired = ['"', '\''].into_iter().filter(|quote| has_odd(&unquoted, *quote));
     let opens = |quote: &char| {
         let mut pairs = unquoted.windows(2);
@@ -91,7 +93,7 @@ pub(crate) fn stray_quote(command: &[u8]) -> Option<Stray> {
 }
 
 pub(crate) fn has_odd(text: &[u8], quote: char) -> bool {
-    text.iter().filter(|byte| char::from(**byte) == quote).count() % 2 == 1
+    memchr_iter(quote as u8, text).count() % 2 == 1
 }
 
 /// Follows the quotes of a script line by line. `quote` is the one that the lines before have left open. Returns the
@@ -100,13 +102,12 @@ pub(crate) fn has_odd(text: &[u8], quote: char) -> bool {
 /// # Errors
 /// If the quote of an earlier line ends within a word. That is the first quote of another value, or an apostrophe.
 pub(crate) fn open_after(quote: char, line: &[u8]) -> Result<Option<char>, Unclosed> {
-    let mut rest = characters(line).peekable();
-    if !take_quoted(&mut rest, quote.to_string().as_bytes(), &mut Vec::new()) {
+    let Some(rest) = take_quoted(line, quote as u8, &mut Vec::new()) else {
         return Ok(Some(quote));
-    }
-    match rest.peek() {
+    };
+    match rest.first() {
         None => Ok(None),
-        Some((at, next)) if is_blank(next) || matches!(*next, b"\"" | b"'") => Ok(cut(&line[*at..]).open),
+        Some(next) if is_blank(*next) || matches!(next, b'"' | b'\'') => Ok(cut(rest).open),
         Some(_) => Err(Unclosed(quote)),
     }
 }
@@ -126,7 +127,7 @@ pub(crate) struct Unfinished {
 pub(crate) fn split_unfinished(line: &str) -> Unfinished {
     let cut = cut(line.as_bytes());
     let mut words = cut.words;
-    let unfinished = cut.open.is_some() || !line.bytes().next_back().is_some_and(|last| is_blank(&[last]));
+    let unfinished = cut.open.is_some() || !line.bytes().next_back().is_some_and(is_blank);
     let last = if unfinished { words.pop() } else { None };
     let (start, last) = last.map_or((line.len(), String::new()), |(start, word)| (start, word.text));
     Unfinished {
@@ -148,51 +149,48 @@ pub(crate) fn quote(text: &str) -> String {
     }
 }
 
-struct Cut {
+struct Cut<'a> {
     /// The words and their byte offsets in the line.
     words: Vec<(usize, Word)>,
     /// The quote character that is still open at the end of the line, if any.
     open: Option<char>,
-    /// All bytes outside of quoted parts.
-    unquoted: Vec<u8>,
+    /// The pieces of the words that are outside of quotes.
+    unquoted: Vec<&'a [u8]>,
     /// A closing quote that a letter follows, or that the rest of its word repeats.
     glued: Option<char>,
 }
 
-fn cut(line: &[u8]) -> Cut {
+fn cut(line: &[u8]) -> Cut<'_> {
     let (mut words, mut unquoted, mut glued) = (Vec::new(), Vec::new(), None);
-    let mut characters = characters(line).peekable();
-    while let Some(&(start, first)) = characters.peek() {
-        if is_blank(first) {
-            characters.next();
-            continue;
-        }
+    let mut rest = line;
+    while let Some(blanks) = rest.iter().position(|byte| !is_blank(*byte)) {
+        rest = &rest[blanks..];
+        let start = line.len() - rest.len();
         let mut bytes = Vec::new();
         let mut last_quote = None;
-        while let Some((_, quote)) = characters.next_if(|(_, next)| matches!(*next, b"\"" | b"'")) {
-            last_quote = Some(quote[0]);
-            if !take_quoted(&mut characters, quote, &mut bytes) {
+        while let [quote @ (b'"' | b'\''), inside @ ..] = rest {
+            last_quote = Some(*quote);
+            let Some(after) = take_quoted(inside, *quote, &mut bytes) else {
                 words.push((start, Word::new(bytes, true)));
                 return Cut {
                     words,
                     unquoted,
                     glued,
-                    open: Some(char::from(quote[0])),
+                    open: Some(char::from(*quote)),
                 };
-            }
+            };
+            rest = after;
         }
-        let quoted_bytes = bytes.len();
-        while let Some((_, next)) = characters.next_if(|(_, next)| !is_blank(next)) {
-            bytes.extend_from_slice(next);
-        }
-        let rest = &bytes[quoted_bytes..];
-        let starts_with_letter = rest
+        let tail = until_blank(rest);
+        rest = &rest[tail.len()..];
+        bytes.extend_from_slice(tail);
+        let starts_with_letter = tail
             .first()
             .is_some_and(|first| first.is_ascii_alphanumeric() || !first.is_ascii());
         glued = glued.or(last_quote
-            .filter(|quote| starts_with_letter || rest.contains(quote))
+            .filter(|quote| starts_with_letter || tail.contains(quote))
             .map(char::from));
-        unquoted.extend_from_slice(rest);
+        unquoted.push(tail);
         words.push((start, Word::new(bytes, last_quote.is_some())));
     }
     Cut {
@@ -203,45 +201,48 @@ fn cut(line: &[u8]) -> Cut {
     }
 }
 
-/// Returns the characters of a line and their offsets. Each invalid UTF-8 byte counts as one character.
-fn characters(line: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let mut end = 0;
-    let places = line.utf8_chunks().flat_map(move |chunk| {
-        let start = end;
-        let invalid = start + chunk.valid().len();
-        end = invalid + chunk.invalid().len();
-        let valid = chunk.valid().char_indices();
-        let valid = valid.map(move |(at, c)| (start + at, c.len_utf8()));
-        valid.chain((invalid..end).map(|at| (at, 1)))
-    });
-    places.map(|(at, len)| (at, &line[at..at + len]))
-}
-
 /// Only the blanks of ASCII separate words. A wide or no-break space can be a part of a name.
 ///
 /// Source: `\s` in `ZooKeeperMain.MyCommandOptions.ARGS_PATTERN`.
-const fn is_blank(character: &[u8]) -> bool {
-    matches!(character, [b' ' | b'\t'..=b'\r'])
+const fn is_blank(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t'..=b'\r')
 }
 
-/// Reads up to the closing quote. Returns `false` if the quote is not closed.
-fn take_quoted<'a>(
-    characters: &mut Peekable<impl Iterator<Item = (usize, &'a [u8])>>,
-    quote: &[u8],
-    bytes: &mut Vec<u8>,
-) -> bool {
-    while let Some((_, character)) = characters.next() {
-        if character == quote {
-            return true;
+/// Returns the text before the first blank.
+fn until_blank(text: &[u8]) -> &[u8] {
+    let mut end = 0;
+    // Each search finds three kinds of blank. Without pieces, it could pass over the whole line for every word.
+    for piece in text.chunks(1024) {
+        let found = [
+            memchr3(b' ', b'\t', b'\n', piece),
+            memchr3(b'\x0b', b'\x0c', b'\r', piece),
+        ];
+        match found.into_iter().flatten().min() {
+            Some(at) => return &text[..end + at],
+            None => end += piece.len(),
         }
-        let escaped = if character == b"\\" && quote == b"\"" {
-            characters.next_if(|(_, next)| matches!(*next, b"\"" | b"\\"))
-        } else {
-            None
-        };
-        bytes.extend_from_slice(escaped.map_or(character, |(_, escaped)| escaped));
     }
-    false
+    text
+}
+
+/// Appends `text` up to the closing quote to `bytes`. Returns what follows the quote, or `None` if it is not closed.
+fn take_quoted<'a>(mut text: &'a [u8], quote: u8, bytes: &mut Vec<u8>) -> Option<&'a [u8]> {
+    let find = |text| match quote {
+        b'"' => memchr2(quote, b'\\', text),
+        _ => memchr(quote, text),
+    };
+    while let Some(at) = find(text) {
+        bytes.extend_from_slice(&text[..at]);
+        text = match &text[at..] {
+            [b'\\', kept @ (b'"' | b'\\'), rest @ ..] | [kept @ b'\\', rest @ ..] => {
+                bytes.push(*kept);
+                rest
+            }
+            _ => return Some(&text[at + 1..]),
+        };
+    }
+    bytes.extend_from_slice(text);
+    None
 }
 
 #[cfg(test)]
@@ -287,6 +288,15 @@ mod tests {
         assert_eq!(is_utf8, [true, true, false, false, true]);
         let bytes: Vec<Vec<u8>> = words.into_iter().skip(2).map(Word::into_bytes).collect();
         assert_eq!(bytes, [&b"caf\xe9"[..], b"\xff \xfex", b"\xc3\xa4"]);
+    }
+
+    #[test]
+    fn every_blank_ends_a_word_of_any_length() {
+        for blank in (0..=127).filter(|byte| is_blank(*byte)).map(char::from) {
+            for word in [1, 1023, 1024, 1025, 5000].map(|length| "v".repeat(length)) {
+                assert_eq!(texts(&format!("{word}{blank}{word} \r")), [&*word, &word], "{blank:?}");
+            }
+        }
     }
 
     #[test]
