@@ -95,13 +95,35 @@ fn main() -> ExitCode {
 }
 
 fn parse() -> Result<Command, clap::Error> {
-    let matches = help::laid_out(Cli::command(), GROUPS).try_get_matches()?;
-    arguments::check(Cli::command(), std::env::args_os())?;
+    let program = Cli::command();
+    // The second parser needs only the command that is named, which is always the first word.
+    let named = std::env::args_os()
+        .nth(1)
+        .and_then(|name| program.find_subcommand(name).cloned());
+    let matches = program.try_get_matches().map_err(with_layout)?;
+    arguments::check(clap::Command::new("zebu").subcommands(named), std::env::args_os())?;
     let mut levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
     if levels.any(|level: &ArgMatches| matches!(level.try_get_one("json"), Ok(Some(true)))) {
         json::request();
     }
     Ok(Cli::from_arg_matches(&matches)?.command)
+}
+
+/// Replaces a page of the help with the one that is laid out. The layout takes longer than most commands, so it is made
+/// only when a page is shown.
+fn with_layout(error: clap::Error) -> clap::Error {
+    let is_help = |error: &clap::Error| {
+        matches!(
+            error.kind(),
+            ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+        )
+    };
+    if !is_help(&error) {
+        return error;
+    }
+    let page = help::laid_out(Cli::command(), GROUPS).try_get_matches().err();
+    // The second run can fail in another way if an option names a pipe, which the first run has read.
+    page.filter(is_help).unwrap_or(error)
 }
 
 /// Prints the help or the version, or why the arguments are invalid.
