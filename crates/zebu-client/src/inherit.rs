@@ -4,12 +4,15 @@
 //! ACL, a new znode therefore takes that of its nearest existing ancestor. The children of `/` are open, because the ACL
 //! of `/` names the administrators of the servers, and not the users of an application.
 
+use std::iter;
+
 use thiserror::Error;
-use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, Perms, path};
+use zebu_proto::client::{Request, response};
+use zebu_proto::{Acl, AclList, ErrorCode, Owner, Perms, path};
 use zebu_tree::access::{DIGEST, IP, SASL, SASL_SUPER, SUPER, X509, address_matches};
 
 use crate::acl::{self, is_masked};
-use crate::{Client, ClientError};
+use crate::{Client, ClientError, txn};
 
 /// What a client needs in order to create the children of a znode, and to find them again.
 pub const OF_PARENT: Perms = Perms::CREATE.union(Perms::READ);
@@ -60,59 +63,89 @@ impl<'a> NewZnode<'a> {
     /// # Errors
     /// If the client cannot read the inherited ACL or could not use the znode, or if a request fails.
     pub fn acl(&self) -> Result<Vec<Acl>, InheritError> {
-        match self.given {
-            Some(given) => Ok(acl::exactly(given)),
-            None => self.inherited(&self.ancestor()?),
+        Ok(self.acl_and_ancestor()?.0)
+    }
+
+    /// Creates the znode by calling `create` with its ACL. Creates the missing parents too, and counts them in `parents`.
+    ///
+    /// # Errors
+    /// As [`NewZnode::acl`], and if the server refuses the znode or a parent. `NoNode` means that an ancestor was deleted
+    /// meanwhile, so the caller may try again.
+    pub fn create(
+        &self,
+        parents: &mut usize,
+        create: impl Fn(Vec<Acl>) -> Result<(), ClientError>,
+    ) -> Result<(), InheritError> {
+        loop {
+            let (acl, ancestor) = self.acl_and_ancestor()?;
+            // Try the znode before its parents. If the server refuses the znode, nothing has been created.
+            match create(acl.clone()) {
+                Err(ClientError::Refused(ErrorCode::NoNode)) => {}
+                result => return Ok(result?),
+            }
+            let missing = ancestor.map_or_else(|| self.ancestor(), Ok)?.missing;
+            let first = missing.first().ok_or(ClientError::Refused(ErrorCode::NoNode))?;
+            if let Some(given) = self.given
+                && lacks(self.client, given, OF_PARENT)?.is_some()
+            {
+                return Err(InheritError::NoParent((*first).to_owned()));
+            }
+            match self.create_parents(&missing, &acl, parents) {
+                // Another client has been faster, and may have chosen another ACL.
+                Err(ClientError::Refused(ErrorCode::NodeExists)) => {}
+                result => return Ok(result.and_then(|()| create(acl))?),
+            }
         }
     }
 
-    /// Creates the missing parents, and counts them in `created`.
-    ///
-    /// # Errors
-    /// As [`NewZnode::acl`], and if the server refuses a parent.
-    pub fn create_parents(&self, created: &mut usize) -> Result<(), InheritError> {
-        loop {
-            let ancestor = self.ancestor()?;
-            let Some(first) = ancestor.missing.first() else {
-                return Ok(());
-            };
-            let acl = match self.given {
-                Some(given) if lacks(self.client, given, OF_PARENT)?.is_none() => acl::exactly(given),
-                Some(_) => return Err(InheritError::NoParent((*first).to_owned())),
-                None => self.inherited(&ancestor)?,
-            };
-            let outcome = ancestor.missing.iter().try_for_each(|parent| {
-                let outcome = self
-                    .client
-                    .create(parent, Some(&[]), acl.clone(), CreateMode::Persistent, -1);
-                outcome.map(|_| *created += 1)
-            });
-            match outcome {
-                // Another client has been faster, and may have chosen another ACL.
-                Err(ClientError::Refused(ErrorCode::NodeExists)) => {}
-                // An ancestor was deleted meanwhile. The caller's create fails as well, and the caller limits the attempts.
-                Ok(()) | Err(ClientError::Refused(ErrorCode::NoNode)) => return Ok(()),
-                Err(error) => return Err(error.into()),
-            }
+    /// Returns the ACL, and the ancestor if the ACL is inherited.
+    fn acl_and_ancestor(&self) -> Result<(Vec<Acl>, Option<Ancestor<'a>>), InheritError> {
+        if let Some(given) = self.given {
+            return Ok((acl::exactly(given), None));
         }
+        let ancestor = self.ancestor()?;
+        Ok((self.inherited(&ancestor)?, Some(ancestor)))
+    }
+
+    /// Uses transactions, because separate requests in flight would continue below a parent that another client has
+    /// just created with a stricter ACL.
+    fn create_parents(&self, mut missing: &[&str], acl: &[Acl], created: &mut usize) -> Result<(), ClientError> {
+        let list = AclList::new(acl.to_vec());
+        while !missing.is_empty() {
+            let count = txn::fitting(missing.iter().map(|path| txn::bytes(path, None, acl)), txn::BYTES_MAX);
+            let ops = missing[..count]
+                .iter()
+                .map(|path| txn::create(*path, Some(&[]), list.clone(), Owner::None));
+            self.client.multi(ops.collect()).map_err(|(_, error)| error)?;
+            *created += count;
+            missing = &missing[count..];
+        }
+        Ok(())
     }
 
     /// Searches from below, because the ACLs further up may hide the ancestors.
     fn ancestor(&self) -> Result<Ancestor<'a>, ClientError> {
-        let (mut path, mut missing) = (path::event_parent(self.path), Vec::new());
-        let acl = loop {
-            if path == "/" {
-                break Some(AclList::OPEN.to_vec());
+        let paths = iter::successors(Some(self.path), |path| Some(path::event_parent(path))).skip(1);
+        let paths = Vec::from_iter(paths.take_while(|path| *path != "/"));
+        // The parent usually exists. It is read alone, because servers report the reads that they deny.
+        let (parent, above) = paths.split_at(paths.len().min(1));
+        let mut missing = Vec::new();
+        for paths in [parent, above] {
+            let requests = Vec::from_iter(paths.iter().map(|path| Request::GetAcl { path: (*path).into() }));
+            for (&path, answer) in iter::zip(paths, self.client.call_all(&requests)?) {
+                let acl = match answer {
+                    Ok(body) => Some(response::acl(&body)?.0).filter(|acl| !acl.iter().any(is_masked)),
+                    Err(ErrorCode::NoAuth) => None,
+                    Err(ErrorCode::NoNode) => {
+                        missing.insert(0, path);
+                        continue;
+                    }
+                    Err(code) => return Err(ClientError::Refused(code)),
+                };
+                return Ok(Ancestor { path, acl, missing });
             }
-            match self.client.acl(path) {
-                Ok((acl, _)) => break (!acl.iter().any(is_masked)).then_some(acl),
-                Err(ClientError::Refused(ErrorCode::NoAuth)) => break None,
-                Err(ClientError::Refused(ErrorCode::NoNode)) => missing.push(path),
-                Err(error) => return Err(error),
-            }
-            path = path::event_parent(path);
-        };
-        missing.reverse();
+        }
+        let (path, acl) = ("/", Some(AclList::OPEN.to_vec()));
         Ok(Ancestor { path, acl, missing })
     }
 

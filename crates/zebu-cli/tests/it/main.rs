@@ -31,6 +31,7 @@ mod past;
 mod private_files;
 mod repair;
 mod restore_advice;
+mod round_trips;
 mod scripting;
 mod scripts;
 mod secrets;

@@ -111,6 +111,32 @@ fn lock_has_a_name_for_curator_and_one_for_kazoo_and_waits_for_theirs() {
 
 #[test]
 #[cfg(target_os = "linux")]
+fn guard_starts_before_the_lock_is_free_and_is_replaced_if_it_dies_meanwhile() {
+    let server = Serving::start(serve());
+    let mut holder = Script::start(&server, "lock /a", "echo held; sleep 100");
+    holder.line();
+    let [mut killed, mut unguarded] = [(); 2].map(|()| Script::start(&server, "lock --timeout 4000 /a", "echo $PPID"));
+    zebu_testkit::wait::until("all contenders are in the queue", || {
+        output(&server, "ls /a").lines().count() == 6
+    });
+    let parent = format!("PPid:\t{}\n", unguarded.process.id());
+    let mut processes = std::fs::read_dir("/proc").unwrap().flatten();
+    let is_child = |entry: &std::fs::DirEntry| {
+        std::fs::read_to_string(entry.path().join("status")).is_ok_and(|text| text.contains(&parent))
+    };
+    let guard = processes.find(is_child).unwrap().file_name().into_string().unwrap();
+    signal(guard.parse().unwrap(), "KILL");
+    // The guard of a killed contender ends, and runs nothing.
+    signal(killed.process.id(), "KILL");
+    assert_eq!(killed.end(), None);
+    terminate(&holder.process);
+    holder.end();
+    assert_ne!(unguarded.line(), guard);
+    assert_eq!(unguarded.end(), Some(0));
+}
+
+#[test]
+#[cfg(target_os = "linux")]
 #[ignore = "long form: waits for timeouts"]
 fn all_processes_of_the_command_end_when_the_lock_is_in_doubt() {
     let server = Serving::start(crate::serving::serve_to_be_paused());

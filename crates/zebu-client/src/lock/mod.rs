@@ -10,12 +10,13 @@
 
 mod lease;
 
+use std::mem;
 use std::sync::Arc;
 use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
 
 use thiserror::Error;
-use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request};
+use zebu_proto::client::{CreateRequest, MultiOp, MultiRequest, Request, response};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, OpCode, Perms, RequestedAcl, Zxid};
 
 use crate::client::bulk::{TxnFailure, txn_outcome};
@@ -73,6 +74,8 @@ pub struct Lock {
     client: Arc<Client>,
     /// Has a message after any event of the session.
     events: Receiver<()>,
+    /// Whether an event has ended the last pause. The contender before this one has then probably left.
+    has_event: bool,
     path: String,
     /// The start of the names of this contender's node and twin, by which it finds them.
     prefix: String,
@@ -95,6 +98,8 @@ impl Lock {
     pub fn open(connector: &Connector, path: &str, label: &str, acl: Option<&[Acl]>) -> Result<Self, ClientError> {
         let opened = Instant::now();
         let (client, events) = connector.connect_with_bell()?;
+        // The first connection is an event too, but no news about the lock.
+        let _ = events.try_recv();
         // The form of Curator's names, with a UUID that the session id makes unique.
         let mut id = format!("{:016x}{:016x}", client.session_id().0, fastrand::u64(..));
         [20, 16, 12, 8].into_iter().for_each(|at| id.insert(at, '-'));
@@ -102,6 +107,7 @@ impl Lock {
             lease: Lease::new(opened, client.session_timeout()),
             client: Arc::new(client),
             events,
+            has_event: false,
             path: path.to_owned(),
             prefix: format!("{START}{id}-"),
             label: label.to_owned(),
@@ -127,9 +133,8 @@ impl Lock {
     }
 
     /// Waits until the next call of [`Lock::contend`] or [`Lock::renew`] is due.
-    pub fn pause(&self) {
-        // An event and the timeout both end the pause.
-        let _ = self.events.recv_timeout(self.timeout() / RENEWALS);
+    pub fn pause(&mut self) {
+        self.has_event = self.events.recv_timeout(self.timeout() / RENEWALS).is_ok();
     }
 
     /// Joins the queue if necessary, and returns the place in it. A new holder is safe for half a session timeout.
@@ -144,42 +149,80 @@ impl Lock {
     }
 
     fn find_turn(&mut self) -> Result<Turn, LockError> {
-        let [node, twin] = match self.nodes.clone() {
+        let nodes = match self.nodes.clone() {
             Some(nodes) => nodes,
             None => self.enqueue()?,
         };
-        self.nodes = Some([node.clone(), twin.clone()]);
-        let own = number(&node)
-            .filter(|own| (0..i32::MAX - 1).contains(own))
-            .ok_or(LockError::Overflow)?;
+        if mem::take(&mut self.has_event) {
+            self.ahead = None;
+        }
         loop {
-            let sent = Instant::now();
-            if let Some((previous, holder)) = &self.ahead {
-                match self.client.exists(previous, true) {
-                    Ok(None) => {}
-                    Ok(Some(_)) => {
-                        self.lease.answered(sent, Instant::now());
-                        return Ok(Turn::Behind(holder.clone()));
-                    }
-                    // A contender that this client may not read cannot be watched, so it is polled.
-                    Err(ClientError::Refused(ErrorCode::NoAuth)) => return Ok(Turn::Behind(holder.clone())),
-                    Err(error) => return Err(error.into()),
-                }
+            if let Some(holder) = self.watch_previous()? {
+                return Ok(Turn::Behind(holder));
             }
-            let children = self.children()?;
-            let numbered = children.iter().filter_map(|name| Some((number(name)?, name)));
-            let earlier = numbered.filter(|(number, _)| *number < own);
-            let path = |(_, name): (i32, &String)| child_path(&self.path, name);
-            self.ahead = earlier.clone().max().map(path).zip(earlier.min().map(path));
-            if self.ahead.is_none() {
-                break;
+            if let Some(turn) = self.claim(&nodes)? {
+                return Ok(turn);
             }
         }
-        let stat = self.client.exists(&node, true)?.ok_or(LockError::Deleted)?;
-        self.client.exists(&twin, true)?.ok_or(LockError::Deleted)?;
-        self.renew()?;
+    }
+
+    /// Watches the contender before this one. Returns the holder, unless that contender has left or is unknown.
+    fn watch_previous(&mut self) -> Result<Option<String>, ClientError> {
+        let Some((previous, holder)) = &self.ahead else {
+            return Ok(None);
+        };
+        let sent = Instant::now();
+        match self.client.exists(previous, true) {
+            Ok(None) => return Ok(None),
+            Ok(Some(_)) => self.lease.answered(sent, Instant::now()),
+            // A contender that this client may not read cannot be watched, so it is polled.
+            Err(ClientError::Refused(ErrorCode::NoAuth)) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(Some(holder.clone()))
+    }
+
+    /// Takes the lock in one round trip, or returns `None` if another contender is ahead. The requests that only a holder
+    /// needs are sent before the list of contenders has arrived, because they change nothing.
+    fn claim(&mut self, nodes: &[String; 2]) -> Result<Option<Turn>, LockError> {
+        let list = self.client.submit(&Request::GetChildren2 {
+            path: self.path.as_str().into(),
+            watch: false,
+        })?;
+        let [node, twin] = nodes.each_ref().map(|path| {
+            let path = path.into();
+            self.client.submit(&Request::Exists { path, watch: true })
+        });
+        let renewed = self.renew();
+        let children = match self.client.wait(list) {
+            Err(ClientError::Refused(ErrorCode::NoNode)) => return Err(LockError::Deleted),
+            body => response::children(&body?).map_err(ClientError::from)?.0,
+        };
+        self.look_ahead(&nodes[0], &children)?;
+        if self.ahead.is_some() {
+            return Ok(None);
+        }
+        let stat = |ticket| match self.client.wait(ticket) {
+            Err(ClientError::Refused(ErrorCode::NoNode)) => Err(LockError::Deleted),
+            body => Ok(response::stat(&body?).map_err(ClientError::from)?),
+        };
+        let token = stat(node?)?.czxid;
+        stat(twin?)?;
+        renewed?;
         let is_safe = self.safe_until() > Instant::now() + self.timeout() / 2;
-        Ok(if is_safe { Turn::Held(stat.czxid) } else { Turn::Unknown })
+        Ok(Some(if is_safe { Turn::Held(token) } else { Turn::Unknown }))
+    }
+
+    /// Finds the contender before `node`, and the holder.
+    fn look_ahead(&mut self, node: &str, children: &[String]) -> Result<(), LockError> {
+        let own = number(node)
+            .filter(|own| (0..i32::MAX - 1).contains(own))
+            .ok_or(LockError::Overflow)?;
+        let numbered = children.iter().filter_map(|name| Some((number(name)?, name)));
+        let earlier = Vec::from_iter(numbered.filter(|(number, _)| *number < own));
+        let path = |(_, name): &(i32, &String)| child_path(&self.path, name);
+        self.ahead = earlier.iter().max().map(path).zip(earlier.iter().min().map(path));
+        Ok(())
     }
 
     fn children(&self) -> Result<Vec<String>, ClientError> {
@@ -190,14 +233,19 @@ impl Lock {
     }
 
     /// Returns the paths of this contender's node and twin. Creates them unless an earlier attempt has done so.
-    fn enqueue(&self) -> Result<[String; 2], LockError> {
+    fn enqueue(&mut self) -> Result<[String; 2], LockError> {
         self.client.catch_up()?;
         let starts = [MARKS[0], MARKS[1]].map(|mark| format!("{}{mark}", self.prefix));
         loop {
             let children = self.children()?;
             let find = |start: &String| children.iter().find(|name| name.starts_with(start));
             match starts.each_ref().map(find) {
-                [Some(node), Some(twin)] => return Ok([node, twin].map(|name| child_path(&self.path, name))),
+                [Some(node), Some(twin)] => {
+                    let nodes = [node, twin].map(|name| child_path(&self.path, name));
+                    self.look_ahead(&nodes[0], &children)?;
+                    self.nodes = Some(nodes.clone());
+                    return Ok(nodes);
+                }
                 [None, None] => self.create(&starts)?,
                 _ => return Err(LockError::Deleted),
             }
@@ -212,10 +260,9 @@ impl Lock {
             given: self.acl.as_deref(),
             needed: Perms::READ,
         };
-        // Curator's parents are containers, which the server can delete at any time. Ours stay, because users store values there.
-        loop {
-            let acl = AclList::new(new.acl()?);
-            let ops = Vec::from_iter(paths.iter().map(|path| {
+        let create = |acl| {
+            let acl = AclList::new(acl);
+            let ops = paths.iter().map(|path| {
                 MultiOp::Create(CreateRequest {
                     op: OpCode::Create,
                     path: path.into(),
@@ -224,10 +271,14 @@ impl Lock {
                     flags: CreateMode::EphemeralSequential.flags(),
                     ttl_ms: -1,
                 })
-            }));
-            match txn_outcome(self.client.write(&Request::Multi(MultiRequest { ops }))) {
-                Err((_, ClientError::Refused(ErrorCode::NoNode))) => new.create_parents(&mut 0)?,
-                result => return result.map_err(|(_, error)| error.into()),
+            });
+            self.client.multi(ops.collect()).map_err(|(_, error)| error)
+        };
+        // Curator's parents are containers, which the server can delete at any time. Ours stay, because users store values there.
+        loop {
+            match new.create(&mut 0, create) {
+                Err(InheritError::Client(ClientError::Refused(ErrorCode::NoNode))) => {}
+                result => return result,
             }
         }
     }

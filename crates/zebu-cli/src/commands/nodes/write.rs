@@ -134,12 +134,13 @@ impl Put {
                     result => return Ok(Some(result?.version)),
                 }
             }
-            // Try the node before creating its parents. If the server refuses the value, nothing has been created.
-            match client.create(path, Some(value), znode.acl()?, CreateMode::Persistent, -1) {
-                Ok(_) => return Ok(None),
-                Err(ClientError::Refused(ErrorCode::NoNode)) => znode.create_parents(parents)?,
-                Err(ClientError::Refused(code @ ErrorCode::NodeExists)) if !self.new => conflict = code,
-                Err(error) => return Err(error.into()),
+            let create = |acl| client.create(path, Some(value), acl, CreateMode::Persistent, -1);
+            match znode.create(parents, |acl| create(acl).map(drop)) {
+                Err(InheritError::Client(ClientError::Refused(ErrorCode::NoNode))) => {}
+                Err(InheritError::Client(ClientError::Refused(code @ ErrorCode::NodeExists))) if !self.new => {
+                    conflict = code
+                }
+                result => return result.map(|()| None),
             }
         }
         Err(ClientError::Refused(conflict).into())

@@ -76,19 +76,24 @@ fn now() -> Duration {
 /// A message to the guard.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Order {
+    /// The first order: start the command, with this fencing token.
+    Start(i64, Deadlines),
     /// New deadlines. A command that has received SIGTERM gets no more time.
     Until(Deadlines),
     /// A signal for all processes of the command.
     Pass(i32),
 }
 
-/// The end of the pipe in `zebu lock`.
-pub(super) struct Guard(PipeWriter);
+/// The guard process, and the end of its pipe in `zebu lock`. Dropping it kills a guard that still runs.
+pub(super) struct Guard {
+    pipe: PipeWriter,
+    process: Child,
+}
 
 impl Guard {
     /// Starts a guard, which starts `command` at its first order.
-    pub(super) fn start(path: &str, command: &[OsString], token: i64) -> io::Result<(Self, Child)> {
-        let (reader, writer) = io::pipe()?;
+    pub(super) fn start(path: &str, command: &[OsString]) -> io::Result<Self> {
+        let (reader, pipe) = io::pipe()?;
         // Unlike the original, a duplicate stays open in a new program.
         let inherited = rustix::io::dup(reader)?;
         // An upgrade may have replaced the file while this process waited for the lock.
@@ -97,19 +102,32 @@ impl Guard {
         } else {
             env::current_exe()?
         };
-        let child = Command::new(program)
+        let process = Command::new(program)
             .arg0("guard")
             .args(["lock", "--guard", &inherited.as_raw_fd().to_string(), path, "--"])
             .args(command)
             .env("ZEBU_PATH", path)
-            .env("ZEBU_FENCING_TOKEN", token.to_string())
             .spawn()?;
-        Ok((Self(writer), child))
+        Ok(Self { pipe, process })
+    }
+
+    /// Returns the guard's status if it has ended.
+    pub(super) fn status(&mut self) -> io::Result<Option<ExitStatus>> {
+        self.process.try_wait()
     }
 
     pub(super) fn send(&mut self, order: &Order) {
         // Ignore errors: they mean that the guard has exited, which its parent learns by waiting.
-        let _ = self.0.write_all(&serde_json::to_vec(order).unwrap_or_default());
+        let _ = self.pipe.write_all(&serde_json::to_vec(order).unwrap_or_default());
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // After `kill_descendants`, the status is an error, and the process id may belong to another process.
+        if matches!(self.status(), Ok(None)) {
+            let _ = self.process.kill().and_then(|()| self.process.wait());
+        }
     }
 }
 
@@ -132,9 +150,11 @@ pub(super) fn run(pipe: u32, command: &[OsString]) -> Result<u8, Failure> {
     let handled = [&processes::ENDING[..], &[Signal::CHILD]].concat();
     processes::on_signals(&handled, move |_, _| _ = signals.send(Event::Signal))?;
     processes::adopt_orphans()?;
-    let deadlines = match orders.next() {
-        Some(Order::Until(deadlines)) if now() < deadlines.term => deadlines,
-        _ => return Err(lost()),
+    let (token, deadlines) = match orders.next() {
+        Some(Order::Start(token, deadlines)) if now() < deadlines.term => (token, deadlines),
+        Some(_) => return Err(lost()),
+        // `zebu lock` was killed while it waited, so there is nothing to report.
+        None => return Ok(LOST.0),
     };
     thread::spawn(move || {
         orders
@@ -142,10 +162,10 @@ pub(super) fn run(pipe: u32, command: &[OsString]) -> Result<u8, Failure> {
             .chain([Event::Orphaned])
             .try_for_each(|event| sender.send(event))
     });
-    let child = processes::spawn(
-        command,
-        |command| if IS_LINUX { command } else { command.process_group(0) },
-    )?;
+    let child = processes::spawn(command, |command| {
+        command.env("ZEBU_FENCING_TOKEN", token.to_string());
+        if IS_LINUX { command } else { command.process_group(0) }
+    })?;
     // This fails only for the leader of a session, which has its own group already.
     let _ = process::setpgid(None, None);
     supervise(Pid::from_child(&child), deadlines, &events)
@@ -190,7 +210,7 @@ fn supervise(command: Pid, mut deadlines: Deadlines, events: &Receiver<Event>) -
             Ok(Event::Order(Order::Until(new))) => deadlines = new,
             Ok(Event::Order(Order::Pass(signal))) => Signal::from_named_raw(signal).into_iter().for_each(send),
             Ok(Event::Orphaned) => deadlines = deadlines.hastened(),
-            Ok(Event::Signal) | Err(_) => {}
+            Ok(Event::Order(Order::Start(..)) | Event::Signal) | Err(_) => {}
         }
     }
 }

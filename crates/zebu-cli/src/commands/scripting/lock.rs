@@ -100,6 +100,9 @@ impl Lock {
         processes::on_signals(&handled, move |signal, origin| {
             _ = signals.send(News::Signal(signal, origin))
         })?;
+        processes::adopt_orphans()?;
+        // The guard starts now, so that the next contenders need not wait for its start too.
+        let guard = self.start_guard()?;
         thread::spawn(move || {
             let Err(error) = compete(&connector, &chroot, &path, acl.as_deref(), &sender);
             sender.send(News::Failed(error))
@@ -107,11 +110,15 @@ impl Lock {
         let mut session = None;
         let result = self
             .acquire(&news, &mut session)
-            .and_then(|(token, deadlines)| self.hold(&news, token, deadlines));
+            .and_then(|(token, deadlines)| self.hold(guard, &news, token, deadlines));
         if let Some(client) = session {
             release(client);
         }
         result
+    }
+
+    fn start_guard(&self) -> Result<Guard, Failure> {
+        Guard::start(self.script.path.as_str(), &self.script.command).map_err(unsupervised)
     }
 
     fn acquire(&self, news: &Receiver<News>, session: &mut Option<Arc<Client>>) -> Result<(Zxid, Deadlines), Failure> {
@@ -151,11 +158,19 @@ impl Lock {
     }
 
     /// Runs the command. Returns when none of its processes is left.
-    fn hold(&self, news: &Receiver<News>, token: Zxid, mut deadlines: Deadlines) -> Result<u8, Failure> {
-        let Script { path, command, .. } = &self.script;
-        processes::adopt_orphans()?;
-        let (mut guard, mut process) = Guard::start(path.as_str(), command, token.0).map_err(unsupervised)?;
-        guard.send(&Order::Until(deadlines));
+    fn hold(
+        &self,
+        mut guard: Guard,
+        news: &Receiver<News>,
+        token: Zxid,
+        mut deadlines: Deadlines,
+    ) -> Result<u8, Failure> {
+        let path = &self.script.path;
+        if !matches!(guard.status(), Ok(None)) {
+            // The guard was killed before it had anything to guard.
+            guard = self.start_guard()?;
+        }
+        guard.send(&Order::Start(token.0, deadlines));
         while let Ok(news) = news.recv_timeout(deadlines.left() + GUARD_PATIENCE) {
             match news {
                 News::Held(_, renewed) => {
@@ -168,13 +183,13 @@ impl Lock {
                     guard.send(&Order::Until(deadlines));
                     say("lock", format_args!("lost {path}: {error}"));
                 }
-                News::Signal(Signal::CHILD, _) if matches!(process.try_wait(), Ok(None)) => {}
+                News::Signal(Signal::CHILD, _) if matches!(guard.status(), Ok(None)) => {}
                 News::Signal(Signal::CHILD, _) => break,
                 News::Signal(signal, Origin::Other) => guard.send(&Order::Pass(signal.as_raw())),
                 News::Signal(_, Origin::Keyboard) | News::Session(_) | News::Behind(_) => {}
             }
         }
-        if let Ok(Some(status)) = process.try_wait()
+        if let Ok(Some(status)) = guard.status()
             && status.code().is_some()
         {
             return Ok(processes::code(status));
