@@ -114,6 +114,8 @@ pub struct Pool {
     favoured: Option<TicketId>,
     /// Known overtakers and newcomers take turns.
     is_newcomers_turn: bool,
+    /// How many transfers in the share have ended by themselves since a holder was last closed.
+    passed: usize,
 }
 
 impl Pool {
@@ -133,6 +135,7 @@ impl Pool {
             usual: USUAL_PACE_MAX,
             favoured: None,
             is_newcomers_turn: false,
+            passed: 0,
         }
     }
 
@@ -276,6 +279,7 @@ impl Pool {
         } else {
             Verdict::Quick
         };
+        self.passed += usize::from(!holder.is_closed && !holder.is_in_lane);
         self.end_hold(id, verdict);
         shown
     }
@@ -315,6 +319,7 @@ impl Pool {
     fn enqueue(&mut self, id: TicketId, waiter: Waiter, now: Millis) {
         if self.waiters.is_empty() {
             self.overtakers.clear();
+            self.passed = 0;
         }
         self.overtakers.extend(self.rank(id, &waiter, now));
         self.waiters.insert(id, waiter);

@@ -37,6 +37,7 @@ impl Pool {
             .and_modify(|waiter| waiter.has_displaced |= !victims.is_empty());
         for id in &victims {
             self.change_holder(*id, |holder| holder.is_closed = true);
+            self.passed = 0;
         }
         victims
     }
@@ -78,17 +79,26 @@ impl Pool {
         Some(Plan { waiter: id, victims })
     }
 
-    /// If no holder moves, every waiter may be faster. The latest newcomer is tried, or else the first waiter.
+    /// If no holder moves, every waiter may be faster. The first waiter is tried, and so is the latest newcomer. For each
+    /// waiter that has passed since the last try, one more is tried, or a crowd that is partly frozen would go in single file.
     fn plan_for_standstill(&self, others: usize, now: Millis) -> Option<Plan> {
         let stands_still = |holder: &Holder| holder.is_ripe(now) && holder.pace(now) == Pace::STILL;
         let is_moving = |holder: &Holder| !stands_still(holder) && !holder.is_held_up && !holder.ends_soon(now);
         if self.holders.values().any(is_moving) {
             return None;
         }
-        let waiter = self.crowds.latest().or_else(|| self.waiters.keys().next().copied())?;
+        let first = *self.waiters.keys().next()?;
+        let waiter = self.crowds.latest().unwrap_or(first);
+        let more = (self.passed + usize::from(waiter != first)).min(self.waiting() - 1);
         let missing = self.lacks(self.waiters[&waiter].wish.bytes, self.share(), others);
-        let victims = self.choose(missing, stands_still, now)?;
-        (!victims.is_empty()).then_some(Plan { waiter, victims })
+        let mut victims = self
+            .choose(missing, stands_still, now)
+            .filter(|victims| !victims.is_empty())?;
+        let is_further = |id, holder: &Holder| holder.bytes > 0 && stands_still(holder) && !victims.contains(id);
+        let further = self.holders.iter().rev().filter(|(id, holder)| is_further(*id, holder));
+        let further = Vec::from_iter(further.map(|(id, _)| *id).take(more));
+        victims.extend(further);
+        Some(Plan { waiter, victims })
     }
 
     /// Returns the youngest holders that free the `missing` bytes, together with the holders that are about to end.

@@ -279,6 +279,33 @@ fn healthy_client_is_served_in_time_after_a_fast_crowd_has_frozen() {
     }
 }
 
+/// After a loss of packets, all senders of a crowd have failed the probe, and TCP makes some stand still for minutes.
+#[test]
+fn frozen_members_of_a_crowd_make_way_as_fast_as_the_others_pass() {
+    let [frozen, recovered] = [0, FAST].map(|rate| Client {
+        rest_ms: 1_000_000,
+        pace: Some(Pace::STILL),
+        ..Client::new(200_000, rate, 0)
+    });
+    let mut model = Model::new(4 * MIB, crowd(200, 10, frozen).chain(crowd(400, 5, recovered)));
+    assert!(model.run(200, 100_000).iter().all(|client| client.closures == 0));
+
+    let mut model = Model::new(4 * MIB, crowd(200, 3, frozen).chain([Client::new(1, FAST, 30_000)]));
+    model.run(200, 100_000);
+    assert!(model.closures() <= 20, "nobody has passed, so few are tried at a time");
+}
+
+#[test]
+fn first_waiters_do_not_starve_while_the_latest_ones_are_frozen() {
+    let frozen = |due_ms| Client {
+        rest_ms: 1_000_000,
+        ..Client::new(200_000, 0, due_ms)
+    };
+    let others = crowd(20, 1, frozen(0)).chain(crowd(200, 1, frozen(200)));
+    let mut model = Model::new(4 * MIB, others.chain(crowd(100, 1, Client::new(200_000, FAST, 50))));
+    assert!(model.run(220, 60_000).iter().all(|client| client.closures == 0));
+}
+
 #[test]
 fn newcomer_right_behind_a_slow_crowd_is_tried() {
     let clients = crowd(100, 1, Client::new(MIB, 60_000, 0)).chain([Client::new(MIB, FAST, 110)]);
