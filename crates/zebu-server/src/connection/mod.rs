@@ -8,6 +8,7 @@ pub(crate) mod conn;
 pub(crate) mod connection_throttle;
 pub(crate) mod denials;
 pub(crate) mod dialect;
+pub(crate) mod kernel;
 pub(crate) mod limits;
 pub(crate) mod outbox;
 pub(crate) mod record;

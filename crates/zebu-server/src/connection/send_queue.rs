@@ -6,13 +6,13 @@
 //!
 //! The second half of the pool is only for bytes that will leave soon, so slow clients cannot use it up.
 
-#[cfg(target_os = "linux")]
-use std::os::fd::AsRawFd as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use socket2::Socket;
 use zebu_node::MemoryShares;
+
+use super::kernel;
 
 /// Each socket may hold this much without the pool, so that no connection depends on the others to make progress.
 const OWN_BYTES: usize = 8 << 10;
@@ -140,50 +140,13 @@ impl SendQueue {
     }
 }
 
-#[cfg(target_os = "linux")]
-#[allow(unsafe_code, reason = "neither rustix nor socket2 wraps these requests")]
-impl Gauge for Socket {
-    /// Asks for `SIOCOUTQ` in tcp(7). A sandbox may answer 0, and then nothing is held.
-    fn unacknowledged(&self) -> usize {
-        let mut bytes: libc::c_int = 0;
-        // SAFETY: The descriptor is borrowed for the call, and the request writes one `int`. After an error, that stays 0.
-        unsafe { libc::ioctl(self.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) };
-        bytes.try_into().unwrap_or(0)
-    }
-
-    /// Asks for `TCP_INFO`, which has the peer's window since Linux 5.4.
-    fn reach(&self) -> Option<usize> {
-        let mut length = libc::socklen_t::try_from(size_of::<libc::tcp_info>()).ok()?;
-        // SAFETY: The struct has only integers, and the kernel writes at most `length` bytes of it.
-        let (result, info) = unsafe {
-            let mut info: libc::tcp_info = std::mem::zeroed();
-            let place = (&raw mut info).cast();
-            (
-                libc::getsockopt(
-                    self.as_raw_fd(),
-                    libc::IPPROTO_TCP,
-                    libc::TCP_INFO,
-                    place,
-                    &raw mut length,
-                ),
-                info,
-            )
-        };
-        let has_window = result == 0 && length as usize > std::mem::offset_of!(libc::tcp_info, tcpi_snd_wnd);
-        let bytes = has_window.then(|| (info.tcpi_delivery_rate / 10).min(info.tcpi_snd_wnd.into()))?;
-        bytes.try_into().ok()
-    }
-}
-
-/// Only Linux charges sockets to a memory limit.
-#[cfg(not(target_os = "linux"))]
 impl Gauge for Socket {
     fn unacknowledged(&self) -> usize {
-        0
+        kernel::unacknowledged(self)
     }
 
     fn reach(&self) -> Option<usize> {
-        None
+        kernel::reach(self)
     }
 }
 

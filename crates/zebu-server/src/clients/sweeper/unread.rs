@@ -4,13 +4,15 @@
 //! too. No buffer is smaller than 128 KiB, so a large enough crowd can exceed any limit. Only closing a socket frees its bytes.
 
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use zebu_node::{Close, MemoryShares};
 
+use crate::base::procfs;
 use crate::connection::conn::Conn;
+use crate::connection::kernel;
 use crate::connection::record::Direction;
 use crate::state::shared::Shared;
 use crate::state::thread::PanicGuard;
@@ -21,6 +23,10 @@ const LOG_TARGET: &str = "zebu_server::sweeper";
 const INTERVAL: Duration = Duration::from_millis(250);
 /// The time between two checks otherwise. In this time, a link of 10 Gbit/s carries an eighth of a limit of 256 MiB.
 const INTERVAL_IN_A_CROWD: Duration = Duration::from_millis(25);
+
+/// Linux rations the memory of all TCP sockets when they take about a twentieth of the machine's: see `tcp_mem` in tcp(7). A
+/// container cannot read that setting.
+static UNRATIONED_BYTES: LazyLock<u64> = LazyLock::new(|| procfs::machine_bytes().map_or(u64::MAX, |bytes| bytes / 20));
 
 /// Follows the send queues, and closes connections whenever their unread bytes do not fit.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -60,7 +66,13 @@ fn check(shared: &Shared, memory: MemoryShares) -> bool {
     // Each measurement takes system calls, so it is made only if the estimate before it exceeds the smallest room.
     let may_exceed = |sockets: &[(u64, _)]| total(sockets) > memory.unread_bytes(u64::MAX);
     if may_exceed(&waiting) {
-        waiting.iter_mut().for_each(|(bytes, conn)| *bytes = held(conn, *bytes));
+        let held = Vec::from_iter(waiting.iter().map(|(_, conn)| held(conn)));
+        // Once the kernel drops packets, the buffers stop filling, and their senders stand still for ever longer times. The
+        // content then no longer shows what the clients need, so all buffers count as full.
+        let is_rationed = held.iter().sum::<u64>() > *UNRATIONED_BYTES;
+        for ((bytes, _), held) in waiting.iter_mut().zip(held) {
+            *bytes = if is_rationed { held.max(*bytes) } else { held };
+        }
     }
     if may_exceed(&waiting) {
         let room =
@@ -73,10 +85,12 @@ fn check(shared: &Shared, memory: MemoryShares) -> bool {
     possible > memory.unread_bytes(shared.memory.used().process) / 2
 }
 
-/// Returns the memory of the unread bytes in a buffer of this size. With the kernel's overhead, that is up to twice as much.
-fn held(conn: &Conn, buffer: u64) -> u64 {
-    let unread = conn.outbox.unread_bytes();
-    (2 * unread).min(buffer).max(unread)
+/// Returns the memory that the unread bytes take.
+fn held(conn: &Conn) -> u64 {
+    let mut memory = None;
+    conn.outbox
+        .with_socket(|socket| memory = kernel::received_memory(socket));
+    memory.unwrap_or_else(|| conn.outbox.unread_bytes())
 }
 
 fn total<T>(sockets: &[(u64, T)]) -> u64 {
