@@ -1,9 +1,11 @@
 //! The calls of a session.
 
 pub(crate) mod bulk;
+mod pipeline;
 #[cfg(test)]
 mod tests;
 
+use std::borrow::Cow;
 use std::io;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -17,6 +19,7 @@ use crate::frozen::{self, FrozenTree};
 use crate::protection::Protection;
 use crate::session::{ClientConfig, Dial, End, Event, Reply, Session, SessionState, Ticket};
 use crate::txn;
+pub use pipeline::Pipeline;
 
 /// How long to wait for a reply. If the session timeout is longer, the client waits that long instead.
 ///
@@ -128,8 +131,9 @@ impl Client {
         self.session.end(End::Closed);
     }
 
-    fn request_timeout(&self) -> Duration {
-        REQUEST_TIMEOUT.max(self.session.timeout())
+    /// Returns whether a watch of this session may still fire.
+    pub fn has_watches(&self) -> bool {
+        self.session.has_watches()
     }
 
     /// Sends a request without waiting for its reply. Many requests can be in flight.
@@ -148,11 +152,14 @@ impl Client {
     /// # Errors
     /// If no reply arrives, or the server rejected the request.
     pub(crate) fn wait(&self, ticket: Ticket) -> Result<Vec<u8>, ClientError> {
-        accepted(ticket.wait(self.request_timeout())?)
+        accepted(ticket.wait(request_timeout(&self.session))?)
     }
 
     /// Sends a request that may change the tree. It is never retried, because the server may have executed it.
-    pub(crate) fn write(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
+    ///
+    /// # Errors
+    /// If the server rejects the request, or there is no connection.
+    pub fn write(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
         self.wait(self.submit(request)?)
     }
 
@@ -163,7 +170,10 @@ impl Client {
 
     /// Sends a request that can be repeated safely. Retries it once if the connection is lost for a reason that may be
     /// temporary.
-    fn read(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
+    ///
+    /// # Errors
+    /// If the server rejects the request, or there is no connection.
+    pub fn read(&self, request: &Request<'_>) -> Result<Vec<u8>, ClientError> {
         match self.write(request) {
             Err(ClientError::ConnectionLost(loss)) if loss.may_pass() => self.write(request),
             result => result,
@@ -183,23 +193,7 @@ impl Client {
         mode: CreateMode,
         ttl_ms: i64,
     ) -> Result<String, ClientError> {
-        let (op, ttl_ms) = match mode {
-            CreateMode::Container => (OpCode::CreateContainer, -1),
-            CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl => (OpCode::CreateTtl, ttl_ms),
-            // Servers before 3.5 do not support create2.
-            CreateMode::Persistent
-            | CreateMode::Ephemeral
-            | CreateMode::PersistentSequential
-            | CreateMode::EphemeralSequential => (OpCode::Create, -1),
-        };
-        let body = self.write(&Request::Create(CreateRequest {
-            op,
-            path: path.into(),
-            data,
-            acl: RequestedAcl::List(AclList::new(acl)),
-            flags: mode.flags(),
-            ttl_ms,
-        }))?;
+        let body = self.write(&create_request(path.into(), data, acl, mode, ttl_ms))?;
         Ok(response::path(&body)?)
     }
 
@@ -416,6 +410,37 @@ impl Drop for Client {
             let _ = thread.join();
         }
     }
+}
+
+/// Returns the request that [`Client::create`] sends.
+pub fn create_request<'a>(
+    path: Cow<'a, str>,
+    data: Option<&'a [u8]>,
+    acl: Vec<Acl>,
+    mode: CreateMode,
+    ttl_ms: i64,
+) -> Request<'a> {
+    let (op, ttl_ms) = match mode {
+        CreateMode::Container => (OpCode::CreateContainer, -1),
+        CreateMode::PersistentWithTtl | CreateMode::PersistentSequentialWithTtl => (OpCode::CreateTtl, ttl_ms),
+        // Servers before 3.5 do not support create2.
+        CreateMode::Persistent
+        | CreateMode::Ephemeral
+        | CreateMode::PersistentSequential
+        | CreateMode::EphemeralSequential => (OpCode::Create, -1),
+    };
+    Request::Create(CreateRequest {
+        op,
+        path,
+        data,
+        acl: RequestedAcl::List(AclList::new(acl)),
+        flags: mode.flags(),
+        ttl_ms,
+    })
+}
+
+fn request_timeout(session: &Session) -> Duration {
+    REQUEST_TIMEOUT.max(session.timeout())
 }
 
 /// Returns the body of a reply, or an error if the server rejected the request.

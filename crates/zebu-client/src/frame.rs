@@ -13,6 +13,8 @@ pub(crate) struct FrameReader {
     buffer: Vec<u8>,
     /// Number of bytes at the start of `buffer` that have already been returned.
     start: usize,
+    /// Where the received bytes end. The rest of `buffer` is kept, so that it need not be zeroed before each read.
+    end: usize,
     limit: usize,
 }
 
@@ -21,6 +23,7 @@ impl FrameReader {
         Self {
             buffer: Vec::new(),
             start: 0,
+            end: 0,
             limit,
         }
     }
@@ -30,13 +33,14 @@ impl FrameReader {
     /// # Errors
     /// If the source cannot be read.
     pub(crate) fn fill(&mut self, source: &mut impl Read) -> io::Result<usize> {
-        self.buffer.drain(..self.start);
-        self.start = 0;
-        let filled = self.buffer.len();
-        self.buffer.resize(filled + CHUNK_BYTES, 0);
-        let result = source.read(&mut self.buffer[filled..]);
-        self.buffer.truncate(filled + result.as_ref().copied().unwrap_or(0));
-        result
+        if self.start > 0 {
+            self.buffer.copy_within(self.start..self.end, 0);
+            (self.start, self.end) = (0, self.end - self.start);
+        }
+        self.buffer.resize(self.buffer.len().max(self.end + CHUNK_BYTES), 0);
+        let bytes = source.read(&mut self.buffer[self.end..][..CHUNK_BYTES])?;
+        self.end += bytes;
+        Ok(bytes)
     }
 
     /// Returns the payload of the next complete frame, or `None` if more bytes are needed.
@@ -44,7 +48,7 @@ impl FrameReader {
     /// # Errors
     /// If the frame's length field is negative or above the limit.
     pub(crate) fn next_frame(&mut self) -> Result<Option<&[u8]>, Loss> {
-        let rest = &self.buffer[self.start..];
+        let rest = &self.buffer[self.start..self.end];
         let Some((length, rest)) = rest.split_first_chunk::<4>() else {
             return Ok(None);
         };

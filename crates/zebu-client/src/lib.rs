@@ -33,7 +33,7 @@ mod watches;
 pub mod words;
 
 pub use changes::{Changes, NodeValue};
-pub use client::{Client, child_path};
+pub use client::{Client, Pipeline, child_path, create_request};
 pub use connector::Connector;
 pub use error::{ClientError, Loss};
 pub use frozen::FrozenTree;

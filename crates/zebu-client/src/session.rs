@@ -7,15 +7,16 @@
 
 mod bare;
 mod login;
+mod sending;
 mod ticket;
 
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::{Shutdown, TcpStream};
-use std::sync::mpsc::sync_channel;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 use zebu_proto::client::{
     ConnectRequest, ConnectResponse, EventType, ReplyHeader, Request, SetWatches, WatchedEvent, WatcherType,
 };
@@ -30,9 +31,10 @@ use crate::protection::Protection;
 use crate::servers::Server;
 use crate::watches::{Removed, WatchKind, Watches};
 pub use bare::BareSession;
-use ticket::Answer;
+pub(crate) use sending::{ConnectionNumber, Packet};
 pub(crate) use ticket::Reply;
 pub use ticket::Ticket;
+use ticket::{Answer, Inbox};
 
 /// Xid for authentication packets. All ZooKeeper clients use this value.
 const XID_AUTH: Xid = Xid(-4);
@@ -126,6 +128,9 @@ impl End {
 /// A request in flight.
 struct Pending {
     xid: Xid,
+    /// The value of [`State::requests`] after this request.
+    number: u64,
+    sent: Instant,
     /// The watch that the server registers if the request succeeds.
     watch: Option<(WatchKind, String)>,
     closes_session: bool,
@@ -140,6 +145,10 @@ struct State {
     timeout: Duration,
     last_zxid: Zxid,
     last_xid: Xid,
+    /// How many requests the session has sent.
+    requests: u64,
+    connection: ConnectionNumber,
+    round_trip: Option<Duration>,
     pending: VecDeque<Pending>,
     /// One entry for each authentication packet that is awaiting a reply. The entry is `None` if the packet was resent
     /// after a reconnect, because then no caller is waiting for the reply.
@@ -164,6 +173,7 @@ pub(crate) struct Session {
     writer: Mutex<Option<Sender>>,
     state: Mutex<State>,
     changed: Condvar,
+    inbox: Arc<Inbox>,
 }
 
 /// An open connection to a server.
@@ -194,6 +204,9 @@ impl Session {
             timeout: config.timeout,
             last_zxid: Zxid::ZERO,
             last_xid: Xid(0),
+            requests: 0,
+            connection: ConnectionNumber::default(),
+            round_trip: None,
             pending: VecDeque::new(),
             pending_auth: VecDeque::new(),
             auths: Vec::new(),
@@ -211,6 +224,7 @@ impl Session {
             writer: Mutex::new(None),
             state: Mutex::new(state),
             changed: Condvar::new(),
+            inbox: Arc::default(),
         }
     }
 
@@ -262,54 +276,17 @@ impl Session {
         }
     }
 
-    /// Waits for a connection if necessary, and sends a request.
-    ///
-    /// # Errors
-    /// The same errors as [`Session::wait_connected`], plus an error if the request is too large. In either case,
-    /// nothing was sent.
-    pub(crate) fn submit(&self, request: &Request<'_>) -> Result<Ticket, ClientError> {
-        loop {
-            self.wait_connected()?;
-            let writer = self.writer.lock();
-            if writer.is_some() {
-                return self.send(writer, request);
-            }
-            // The connection was lost again before the request could be sent, so wait for the next connection.
-        }
+    /// Returns the shortest time in which the server has answered on this connection, or zero before its first reply.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.state.lock().round_trip.unwrap_or_default()
     }
 
-    fn send(&self, mut writer: MutexGuard<'_, Option<Sender>>, request: &Request<'_>) -> Result<Ticket, ClientError> {
-        let limit = self.config.frame_bytes_max;
-        let (answer, reply) = sync_channel(1);
-        let xid = if matches!(request, Request::Auth { .. }) {
-            XID_AUTH
-        } else {
-            self.state.lock().next_xid()
-        };
-        let mut frame = Vec::new();
-        check_size(data_bytes(request), limit)?;
-        request.encode_frame(xid, &mut frame);
-        check_size(frame.len() - 4, limit)?;
-        let mut state = self.state.lock();
-        if xid == XID_AUTH {
-            state.pending_auth.push_back(Some(answer));
-        } else {
-            state.pending.push_back(Pending {
-                xid,
-                watch: watch_of(request),
-                closes_session: matches!(request, Request::CloseSession),
-                answer,
-            });
-        }
-        drop(state);
-        if let Some(stream) = writer.as_mut()
-            && stream.send(&frame).is_err()
-        {
-            // A partially written frame makes the connection unusable, so close it. The session's thread notices this,
-            // and all requests in flight fail.
-            stream.close();
-        }
-        Ok(Ticket { reply })
+    pub(crate) fn last_loss(&self) -> Loss {
+        self.state.lock().last_loss.clone()
+    }
+
+    pub(crate) fn has_watches(&self) -> bool {
+        !self.state.lock().watches.is_empty()
     }
 
     /// Stores credentials that the server has accepted. The client sends them again on every later connection.
@@ -345,6 +322,7 @@ impl Session {
         let has_ended = state.end(end);
         self.changed.notify_all();
         drop(state);
+        self.inbox.await_up_to(u64::MAX);
         if has_ended {
             (self.on_event)(Event::State(SessionState::Ended(end)));
         }
@@ -532,6 +510,8 @@ impl Session {
         state.password = response.password;
         state.timeout = connection.timeout;
         state.stream = Some(control);
+        state.connection.0 += 1;
+        state.round_trip = None;
         *writer = Some(stream);
         drop(state);
         drop(writer);
@@ -569,6 +549,13 @@ impl Session {
             }
             let wait = (silence_max - silence).min(ping_interval.saturating_sub(now.duration_since(pinged)));
             let wait = wait.max(Duration::from_millis(1));
+            // Without a request in flight, only events and the answers to pings and logins can come.
+            let next = self.state.lock().pending.front().map_or(0, |pending| pending.number);
+            if !self.inbox.wait_for_room(next, wait) {
+                // The server is not silent. Pings keep the session alive meanwhile.
+                *last_received = Instant::now();
+                continue;
+            }
             let filled = connection
                 .stream
                 .set_read_timeout(wait)
@@ -623,9 +610,8 @@ impl Session {
                 expected: "not one to credentials".into(),
             }),
             Some(Some(answer)) => {
-                let body = Vec::new();
                 // Ignore errors: the send fails only if the caller has stopped waiting for the reply.
-                let _ = answer.try_send(Ok(Reply { code: header.err, body }));
+                let _ = answer.try_send(Ok(self.inbox.reply(header.err, &[])));
                 Ok(())
             }
             Some(None) if header.err == 0 => Ok(()),
@@ -656,6 +642,8 @@ impl Session {
             }
         };
         state.last_zxid = state.last_zxid.max(header.zxid);
+        let took = pending.sent.elapsed();
+        state.round_trip = Some(state.round_trip.map_or(took, |least| least.min(took)));
         if let Some((kind, path)) = pending.watch {
             match kind {
                 WatchKind::Exists if header.err == ErrorCode::NoNode.code() => state.watches.add(kind, &path),
@@ -672,10 +660,7 @@ impl Session {
             has_ended = state.end(End::Closed);
         }
         drop(state);
-        let reply = Reply {
-            code: header.err,
-            body: body.to_vec(),
-        };
+        let reply = self.inbox.reply(header.err, body);
         // Ignore errors: the send fails only if the caller has stopped waiting for the reply.
         let _ = pending.answer.try_send(Ok(reply));
         if has_ended {
@@ -754,35 +739,6 @@ impl State {
         self.phase = SessionState::Ended(end);
         true
     }
-}
-
-/// Returns the watch that a request registers, if any.
-fn watch_of(request: &Request<'_>) -> Option<(WatchKind, String)> {
-    match request {
-        Request::Exists { path, watch: true } => Some((WatchKind::Exists, path.to_string())),
-        Request::GetData { path, watch: true } => Some((WatchKind::Data, path.to_string())),
-        Request::GetChildren { path, watch: true } | Request::GetChildren2 { path, watch: true } => {
-            Some((WatchKind::Child, path.to_string()))
-        }
-        Request::AddWatch { path, mode: Some(mode) } => Some((WatchKind::Persistent(*mode), path.to_string())),
-        _ => None,
-    }
-}
-
-/// Returns the length of the node data in a create or setData request, or 0 for any other request.
-fn data_bytes(request: &Request<'_>) -> usize {
-    match request {
-        Request::Create(create) => create.data.map_or(0, <[u8]>::len),
-        Request::SetData { data, .. } => data.map_or(0, <[u8]>::len),
-        _ => 0,
-    }
-}
-
-fn check_size(bytes: usize, limit: usize) -> Result<(), ClientError> {
-    if bytes > limit {
-        return Err(ClientError::RequestTooLarge { bytes, limit });
-    }
-    Ok(())
 }
 
 /// Returns whether a read was merely interrupted by a timeout or a signal, and must be retried.

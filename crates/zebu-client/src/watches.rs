@@ -51,6 +51,17 @@ pub enum Removed {
 const SET_WATCHES_BYTES_MAX: usize = 128 * 1024;
 
 impl Watches {
+    pub(crate) fn is_empty(&self) -> bool {
+        let sets = [
+            &self.data,
+            &self.exist,
+            &self.child,
+            &self.persistent,
+            &self.persistent_recursive,
+        ];
+        sets.iter().all(|paths| paths.is_empty())
+    }
+
     /// Adds a watch that the server has registered.
     pub(crate) fn add(&mut self, kind: WatchKind, path: &str) {
         self.list_mut(kind).insert(path.into());

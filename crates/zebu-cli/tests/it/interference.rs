@@ -87,7 +87,9 @@ fn interrupted_find_and_mv_say_what_they_have_done() {
     let (listener, mut other) = (TcpListener::bind("127.0.0.1:0").unwrap(), session(&server));
     let at = listener.local_addr().unwrap();
     other.create("/p", b"");
-    (0..300).for_each(|number| other.create(&format!("/p/{number}"), b""));
+    // More than one transaction of `find` takes.
+    let creates = (0..1200).map(|number| Op::create(format!("/p/{number}"), ""));
+    other.must(&Op::Multi(creates.collect())).unwrap();
     for command in ["find /p -mindepth 1 -delete", "mv /p /q"] {
         let before = terminal.ok("zebu ls /p").lines().count();
         let mut shell = terminal

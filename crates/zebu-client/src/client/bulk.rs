@@ -1,19 +1,14 @@
 //! Many requests at once: pipelines and transactions.
 
-use std::collections::VecDeque;
+use std::borrow::Borrow;
+use std::iter;
 
+use zebu_proto::ErrorCode;
 use zebu_proto::client::{MultiHeader, MultiOp, MultiRequest, Request, response};
 use zebu_proto::jute::Reader;
-use zebu_proto::{ErrorCode, SessionId};
 
-use super::{Client, refusal};
+use super::{Client, Pipeline, refusal};
 use crate::ClientError;
-
-/// Requests in flight. Servers throttle all clients at `globalOutstandingLimit`, of which a follower in an ensemble of
-/// five has 250 by default.
-const IN_FLIGHT_MAX: usize = 128;
-/// How often one request is sent. A request that is too large for a Java server loses every connection.
-const ATTEMPTS_MAX: u32 = 5;
 
 /// The body of a reply, or the reason for which the server refused.
 pub(crate) type Answer = Result<Vec<u8>, ErrorCode>;
@@ -24,40 +19,29 @@ impl Client {
     /// Pipelines requests that can be repeated safely, and returns one answer for each. After a lost connection,
     /// continues on the next one for as long as the session lasts.
     pub(crate) fn call_all(&self, requests: &[Request<'_>]) -> Result<Vec<Answer>, ClientError> {
-        let mut answers = Vec::with_capacity(requests.len());
-        let mut attempts = 0;
-        loop {
-            let answered = answers.len();
-            let Err(error) = self.pipeline(&requests[answered..], &mut answers) else {
-                return Ok(answers);
-            };
-            if !matches!(error, ClientError::NotConnected(_)) {
-                attempts = if answers.len() > answered { 1 } else { attempts + 1 };
+        self.answers(requests.iter().map(|request| (request, None))).collect()
+    }
+
+    /// Like [`Client::call_all`], but takes each request only when there is room for it, and yields each answer when it
+    /// has arrived. A request comes with the expected size of its reply, if that is known. Stop at the first error.
+    pub(crate) fn answers<'r>(
+        &self,
+        requests: impl Iterator<Item = (impl Borrow<Request<'r>>, Option<usize>)>,
+    ) -> impl Iterator<Item = Result<Answer, ClientError>> {
+        let (mut pipeline, mut requests) = (Pipeline::repeating(self), requests.fuse());
+        iter::from_fn(move || {
+            while pipeline.has_room()
+                && let Some((request, reply_bytes)) = requests.next()
+            {
+                pipeline.push_expecting((), request.borrow(), reply_bytes);
             }
-            if !error.may_pass() || attempts == ATTEMPTS_MAX || self.session_id() == SessionId::NONE {
-                return Err(error);
-            }
-        }
+            pipeline.pop().map(|((), reply)| answer(reply))
+        })
     }
 
     /// Like [`Client::call_all`], for one request.
     pub(crate) fn call(&self, request: Request<'_>) -> Result<Answer, ClientError> {
         Ok(self.call_all(&[request])?.remove(0))
-    }
-
-    fn pipeline(&self, requests: &[Request<'_>], answers: &mut Vec<Answer>) -> Result<(), ClientError> {
-        let mut requests = requests.iter();
-        let mut tickets = VecDeque::new();
-        loop {
-            for request in requests.by_ref().take(IN_FLIGHT_MAX - tickets.len()) {
-                tickets.push_back(self.submit(request)?);
-            }
-            match tickets.pop_front().map(|ticket| self.wait(ticket)) {
-                None => return Ok(()),
-                Some(Err(error @ ClientError::Refused(code))) if !error.may_pass() => answers.push(Err(code)),
-                Some(result) => answers.push(Ok(result?)),
-            }
-        }
     }
 
     /// Waits until reads show all earlier writes, also those whose replies were lost. A read-only server refuses to
@@ -69,6 +53,14 @@ impl Client {
     /// Carries out all operations or none. Never repeats the request.
     pub(crate) fn multi(&self, ops: Vec<MultiOp<'_>>) -> Result<(), TxnFailure> {
         txn_outcome(self.write(&Request::Multi(MultiRequest { ops })))
+    }
+}
+
+/// Tells a refusal of one request from a failure of the session.
+pub(crate) fn answer(reply: Result<Vec<u8>, ClientError>) -> Result<Answer, ClientError> {
+    match reply {
+        Err(error @ ClientError::Refused(code)) if !error.may_pass() => Ok(Err(code)),
+        reply => reply.map(Ok),
     }
 }
 

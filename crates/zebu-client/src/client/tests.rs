@@ -1,5 +1,7 @@
 //! Tests the client against faulty servers. Each server is a thread that follows a script.
 
+mod pipelines;
+
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Mutex;

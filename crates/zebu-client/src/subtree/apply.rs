@@ -1,6 +1,6 @@
 //! Carries out a plan: first the ACLs of existing nodes, then transactions of many nodes each, and last the end of
 //! the loans (see `access`). Data that a new ACL would reveal is overwritten before that ACL is set.
-//! One transaction is in flight at a time, so only one can have an unknown outcome.
+//! Only transactions that create nodes are sent before the one before them is answered: see `chain`.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::iter;
@@ -9,12 +9,15 @@ use zebu_proto::client::unchanged::Unchanged;
 use zebu_proto::client::{MultiOp, Request, response};
 use zebu_proto::{AclList, ErrorCode, Owner, Perms, RequestedAcl};
 
+use super::chain::put_back;
 use super::plan::{Action, Found, Item, Plan, Summary};
 use super::{Number, Rise, SubtreeError, access, rise, txn};
 use crate::{Client, ClientError, acl};
 
 /// Failed transactions in a row. Each is a quarter of the size of the one before, so the last ones have one step.
 const FAILURES_MAX: u32 = 10;
+/// How many ACLs are set after one look at their nodes. Another client's change in between goes unnoticed.
+const ACLS_PER_LOOK: usize = 256;
 
 /// What a plan has changed on the server so far.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,7 +42,7 @@ impl Step {
         index
     }
 
-    fn work(self) -> u64 {
+    pub(super) fn work(self) -> u64 {
         match self {
             Self::Write(_) => 1,
             Self::Raise(_, rise) => rise.writes().into(),
@@ -73,7 +76,7 @@ impl Item {
         let mut reached = numbers.get(part.number);
         if part.number == Number::Version && will_write {
             reached = reached.saturating_add(1);
-        } else if part.number == Number::Version && !found.may_be(&self.node) {
+        } else if part.number == Number::Version && !found.may_be_copy() {
             // Another client has written other data, to which the source's version does not belong.
             let versions = self.rises.iter_mut().filter(|rise| rise.number == Number::Version);
             versions.for_each(|rise| (rise.from, rise.to) = (0, 0));
@@ -195,24 +198,28 @@ impl Plan {
             let bytes = bytes_max >> (2 * failures);
             let batch = self.next_batch(&mut queue, bytes);
             let is_overtaken = self.overtaken(client, &batch)?.is_some();
-            let (paths, ops): (Vec<_>, Vec<_>) = self.ops(batch.iter().copied()).unzip();
+            // The first transaction goes alone, so that a refusal of all leaves no doubt that nothing has changed.
+            let is_flowing = bytes == txn::BYTES_MAX && self.written == Written::Something;
             let outcome = match is_overtaken {
-                true => Err((None, ClientError::Refused(ErrorCode::BadVersion))),
-                false if ops.is_empty() => Ok(()),
-                false => client.multi(ops),
-            };
-            let Err((at, error)) = outcome else {
-                if !paths.is_empty() {
-                    self.written = Written::Something;
+                true => Err((batch, (None, ClientError::Refused(ErrorCode::BadVersion)))),
+                false if self.ops(batch.iter().copied()).next().is_none() => {
+                    progress(batch.into_iter().map(Step::work).sum());
+                    Ok(())
                 }
-                progress(batch.into_iter().map(Step::work).sum());
+                false => self.commit(client, batch, &mut queue, &|| is_flowing && !is_stopped(), progress),
+            };
+            let Err((batch, (at, error))) = outcome else {
                 // Grow slowly after a failure, whose cause may be a small `jute.maxbuffer`.
                 (bytes_max, failures) = ((bytes + bytes / 16 + 64).min(txn::BYTES_MAX), 0);
                 continue;
             };
-            let path = (*at.and_then(|at| paths.get(at)).unwrap_or(&paths[0])).to_owned();
+            *reached = batch[0].index();
+            let culprit = at.and_then(|at| self.ops(batch.iter().copied()).nth(at));
+            let path = culprit
+                .map_or(&*self.items[*reached].node.path, |(path, _)| path)
+                .to_owned();
             if at.is_some_and(|at| self.drops_conditions(&batch, at, &error)) {
-                batch.into_iter().rev().for_each(|step| queue.push_front(step));
+                put_back(batch.into_iter(), &mut queue);
                 continue;
             }
             // A node of the largest size that the server accepts leaves no room for its condition.
@@ -255,18 +262,7 @@ impl Plan {
     /// and only its version was to rise. The version that a write expects does not show that a node was replaced, so the
     /// other nodes are approved for conditions, which cover the last round trip.
     pub(super) fn overtaken(&mut self, client: &Client, steps: &[Step]) -> Result<Option<String>, SubtreeError> {
-        let groups = steps.chunk_by(|a, b| a.index() == b.index()).filter_map(|steps| {
-            let is_version = |step: &Step| matches!(step, Step::Raise(_, rise) if rise.number == Number::Version);
-            let item = &self.items[steps[0].index()];
-            let writes = matches!(steps[0], Step::Write(_)) && !item.is_written_ahead;
-            let sets_data = if writes {
-                item.action != Action::Create
-            } else {
-                steps.iter().any(is_version)
-            };
-            (sets_data && item.action != Action::Ephemeral).then_some((steps[0].index(), writes))
-        });
-        let (indexes, overwrites): (Vec<usize>, Vec<bool>) = groups.unzip();
+        let (indexes, overwrites): (Vec<usize>, Vec<bool>) = self.data_set_by(steps).unzip();
         for ((found, index), overwrites) in iter::zip(self.look_up(client, &indexes)?, &indexes).zip(overwrites) {
             let item = &mut self.items[*index];
             let created = found.as_ref().and_then(Found::created).or(item.created);
@@ -274,7 +270,7 @@ impl Plan {
                 if overwrites {
                     found.is_node_of(item)
                 } else {
-                    found.may_be(&item.node)
+                    found.may_be_copy()
                 }
             };
             let is_overtaken = !found.is_none_or(fits);
@@ -290,6 +286,21 @@ impl Plan {
         Ok(None)
     }
 
+    /// Returns the existing items whose data the steps set, each with whether that is an overwrite or only a rise.
+    pub(super) fn data_set_by(&self, steps: &[Step]) -> impl Iterator<Item = (usize, bool)> {
+        steps.chunk_by(|a, b| a.index() == b.index()).filter_map(|steps| {
+            let is_version = |step: &Step| matches!(step, Step::Raise(_, rise) if rise.number == Number::Version);
+            let item = &self.items[steps[0].index()];
+            let writes = matches!(steps[0], Step::Write(_)) && !item.is_written_ahead;
+            let sets_data = if writes {
+                item.action != Action::Create
+            } else {
+                steps.iter().any(is_version)
+            };
+            (sets_data && item.action != Action::Ephemeral).then_some((steps[0].index(), writes))
+        })
+    }
+
     /// Returns whether the operation at `at` is a condition that the leader has refused. No further ones are sent then.
     pub(super) fn drops_conditions(&mut self, steps: &[Step], at: usize, error: &ClientError) -> bool {
         let is_refused = error.code() == Some(ErrorCode::BadArguments)
@@ -303,7 +314,7 @@ impl Plan {
 
     /// Takes the steps of the next transaction. The steps of a node stay together if they fit into one, so that no
     /// client sees the node with low numbers.
-    fn next_batch(&self, queue: &mut VecDeque<Step>, bytes: usize) -> Vec<Step> {
+    pub(super) fn next_batch(&self, queue: &mut VecDeque<Step>, bytes: usize) -> Vec<Step> {
         let (mut batch, mut room) = (Vec::new(), bytes);
         while let Some(first) = queue.front() {
             let steps = queue.iter().take_while(|step| step.index() == first.index());
@@ -352,13 +363,13 @@ impl Plan {
                 let Item { node, action, .. } = &self.items[index];
                 will_write = match (action, &found) {
                     (Action::Create, Some(found))
-                        if error.may_pass() && found.may_be(node) && found.may_have_acl_of(node) =>
+                        if error.may_pass() && found.may_be_copy() && found.may_have_acl_of(node) =>
                     {
-                        self.items[index].is_unverified = !found.has_data_of(node);
+                        self.items[index].is_unverified = !found.has_same_data();
                         false
                     }
                     (Action::Update { .. }, Some(found)) if found.is_node_of(&self.items[index]) => {
-                        !self.items[index].is_written_ahead && !found.has_data_of(node)
+                        !self.items[index].is_written_ahead && !found.has_same_data()
                     }
                     _ => {
                         let is_missing = *action == Action::Create && found.is_none();
@@ -379,7 +390,7 @@ impl Plan {
         }
         let work = |steps: &[Step]| steps.iter().map(|step| step.work()).sum::<u64>();
         let done = work(&batch).saturating_sub(work(&rest));
-        rest.into_iter().rev().for_each(|step| queue.push_front(step));
+        put_back(rest.into_iter(), queue);
         // Another client may have created an ancestor, with another ACL.
         if decided.iter().any(|index| *index < self.ancestors) {
             self.inherit_acls(client)?;
@@ -491,7 +502,7 @@ impl Plan {
         is_stopped: &dyn Fn() -> bool,
         acl: fn(&Self, &Item) -> AclList,
     ) -> Result<(), SubtreeError> {
-        for indexes in indexes.chunks(super::plan::COMPARED) {
+        for indexes in indexes.chunks(ACLS_PER_LOOK) {
             if is_stopped() {
                 return Err(SubtreeError::Stopped);
             }

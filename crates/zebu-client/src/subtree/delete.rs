@@ -15,7 +15,7 @@ use crate::{Client, ClientError};
 /// How often to start again after other clients or a lost connection have interfered.
 const ATTEMPTS_MAX: u32 = 10;
 /// How many chosen nodes are deleted together. A change of one makes the others wait for another round trip.
-const PRUNED_MAX: usize = 128;
+const PRUNED_MAX: usize = 1024;
 
 /// Which nodes of a subtree [`remove`] deletes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -201,7 +201,7 @@ pub fn prune(
     let mut guard = Guard::new(client, Some(top), is_forced);
     let levels = nodes.chunk_by(|a, b| depth(a) == depth(b));
     let result = levels
-        .flat_map(|level| level.chunks(PRUNED_MAX))
+        .flat_map(transactions)
         .take_while(|_| !is_stopped())
         .try_for_each(|part| {
             let mut busy = Vec::new();
@@ -221,6 +221,14 @@ pub fn prune(
         });
     guard.disturbed.iter().for_each(|path| report(path, Fate::Disturbed));
     result
+}
+
+/// Divides the nodes into parts that each fit into a transaction.
+fn transactions(mut nodes: &[Original]) -> impl Iterator<Item = &[Original]> {
+    iter::from_fn(move || {
+        let count = txn::fitting(nodes.iter().take(PRUNED_MAX).map(Original::bytes), txn::BYTES_MAX);
+        nodes.split_off(..count)
+    })
 }
 
 fn prune_part<'n>(

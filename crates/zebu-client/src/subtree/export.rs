@@ -80,15 +80,17 @@ struct Grant {
 /// # Errors
 /// Those of `out`.
 pub fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
-    let is_plain = |text: &str| text.chars().all(|c| !c.is_control() || c.is_ascii_whitespace());
-    let text = node.data.as_deref().and_then(|data| str::from_utf8(data).ok());
-    let data = text.filter(|text| is_plain(text)).map(str::to_owned);
+    let (data, data_base64) = match node.data.map(String::from_utf8) {
+        None => (None, None),
+        Some(Ok(text)) if is_plain(&text) => (Some(text), None),
+        Some(Ok(text)) => (None, Some(BASE64.encode(text))),
+        Some(Err(error)) => (None, Some(BASE64.encode(error.as_bytes()))),
+    };
     let grant = |Acl { perms, id }| Grant {
         scheme: id.scheme,
         id: id.id,
         perms: acl::letters(perms),
     };
-    let data_base64 = node.data.filter(|_| data.is_none()).map(|data| BASE64.encode(data));
     let record = Record {
         path: node.path,
         data: data_base64.is_none().then_some(TextOrNull(data)),
@@ -104,6 +106,13 @@ pub fn write(node: Node, out: &mut dyn Write) -> io::Result<()> {
         },
     };
     writeln!(out, "{}", json::escaped(serde_json::to_string(&record)?))
+}
+
+/// Returns whether text has no control characters but white space.
+fn is_plain(text: &str) -> bool {
+    // Without an early exit, the compiler tests many bytes at once.
+    let is_printable_ascii = text.bytes().fold(true, |all, byte| all & (b' '..=b'~').contains(&byte));
+    is_printable_ascii || text.chars().all(|c| !c.is_control() || c.is_ascii_whitespace())
 }
 
 /// Returns the reason of an error. Its line and column count from the start of a document, not of the file.

@@ -7,6 +7,7 @@
 mod access;
 mod apply;
 pub mod cautions;
+mod chain;
 mod delete;
 pub mod export;
 mod fit;
@@ -30,7 +31,7 @@ pub use delete::{Extent, prune, remove, remove_at_once};
 pub use fit::SIZE_PROBE_PATH;
 pub use guard::{Fate, PIN_ADVICE, PROOF};
 pub use plan::{Action, Change, Existing, Plan, Summary};
-pub use protect::set_acls;
+pub use protect::{AclFate, AclWrites};
 pub use reading::{Changes, Reading};
 pub use relocate::{Moved, relocate};
 pub use rise::{Number, Numbers, Rise, Way};

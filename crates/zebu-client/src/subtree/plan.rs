@@ -13,8 +13,8 @@ use crate::client::bulk::Answer;
 use crate::inherit::{self, InheritError, NewZnode};
 use crate::{Client, ClientError, acl};
 
-/// How many nodes are compared together. Each may have a megabyte of data.
-pub(super) const COMPARED: usize = 256;
+/// The most nodes that are looked up before their parents are known to exist.
+const COMPARED_MAX: usize = 4096;
 
 /// What happens to a node that exists with other data or another ACL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,6 +90,8 @@ pub struct Plan {
     pub(super) written: Written,
     /// True until the leader refuses a condition, or one transaction keeps failing as a whole.
     pub(super) uses_conditions: bool,
+    /// True until the server refuses the link of a [chain](super::chain).
+    pub(super) uses_links: bool,
 }
 
 pub(super) struct Item {
@@ -136,7 +138,8 @@ pub(super) struct Item {
 
 /// What the server shows of an existing node. A part is `None` if the client may not read it.
 pub(super) struct Found {
-    data: Option<Option<Vec<u8>>>,
+    /// Whether the data is that of the item's node. The data is not kept, because it may be large.
+    has_same_data: Option<bool>,
     acl: Option<Vec<Acl>>,
     stat: Option<Stat>,
     /// Also `None` if the server does not show kinds.
@@ -144,19 +147,19 @@ pub(super) struct Found {
 }
 
 impl Found {
-    /// Returns whether this can be the result of creating `node`.
-    pub(super) fn may_be(&self, node: &Node) -> bool {
-        !self.is_ephemeral() && self.data.as_ref().is_none_or(|data| *data == node.data)
+    /// Returns whether this can be the result of creating the item's node.
+    pub(super) fn may_be_copy(&self) -> bool {
+        !self.is_ephemeral() && self.has_same_data != Some(false)
     }
 
-    /// Returns whether the data is known to be that of `node`.
-    pub(super) fn has_data_of(&self, node: &Node) -> bool {
-        self.data.as_ref() == Some(&node.data)
+    /// Returns whether the data is known to be that of the item's node.
+    pub(super) fn has_same_data(&self) -> bool {
+        self.has_same_data == Some(true)
     }
 
-    /// Returns whether the data is not empty, and may not be that of `node`.
-    fn has_own_data(&self, node: &Node) -> bool {
-        !self.has_data_of(node) && self.stat.is_none_or(|stat| stat.data_length > 0)
+    /// Returns whether the data is not empty, and may not be that of the item's node.
+    fn has_own_data(&self) -> bool {
+        !self.has_same_data() && self.stat.is_none_or(|stat| stat.data_length > 0)
     }
 
     /// Returns whether the ACL can be the one with which the plan creates `node`.
@@ -174,7 +177,7 @@ impl Found {
 
     /// Returns whether the node was replaced, or has data that the plan has not seen and that its ACL could reveal.
     pub(super) fn must_keep_acl(&self, item: &Item) -> bool {
-        let is_new = self.has_own_data(&item.node) && !item.has_own_data;
+        let is_new = self.has_own_data() && !item.has_own_data;
         let shown = self.acl.as_deref().unwrap_or_default();
         !self.is_node_of(item)
             || is_new && (item.interim_acl.is_some() || access::interim(shown, &item.node.acl).is_some())
@@ -231,20 +234,10 @@ impl Plan {
             earlier_loan: None,
             written: Written::Nothing,
             uses_conditions: true,
+            uses_links: true,
         };
         client.catch_up()?;
-        for start in (0..plan.items.len()).step_by(COMPARED) {
-            let part = start..plan.items.len().min(start + COMPARED);
-            progress(part.len() as u64);
-            let may_exist = |index: &usize| {
-                let item = &plan.items[*index];
-                item.parent >= start || plan.items[item.parent].action != Action::Create || item.node.is_ephemeral()
-            };
-            let indexes: Vec<usize> = part.filter(may_exist).collect();
-            for (found, index) in iter::zip(plan.look_up(client, &indexes)?, indexes) {
-                plan.decide(index, found.as_ref());
-            }
-        }
+        plan.compare(client, progress)?;
         for index in 0..plan.items.len() {
             let Item { parent, action, .. } = plan.items[index];
             plan.items[parent].new_children += u32::from(action == Action::Create);
@@ -252,6 +245,31 @@ impl Plan {
         plan.inherit_acls(client)?;
         plan.plan_rises(client)?;
         Ok(plan)
+    }
+
+    /// Decides about all items, level by level and in growing parts, so that few are looked up below a missing node.
+    fn compare(&mut self, client: &Client, progress: &dyn Fn(u64)) -> Result<(), SubtreeError> {
+        let mut order = Vec::from_iter(0..self.items.len());
+        order.sort_by_cached_key(|index| self.items[*index].node.path.matches('/').count());
+        let mut is_missing = vec![false; order.len()];
+        let (mut rest, mut count) = (order.into_iter(), self.ancestors + 1);
+        while rest.len() > 0 {
+            let (before, mut part) = (rest.len(), Vec::new());
+            while part.len() < count
+                && let Some(index) = rest.next()
+            {
+                let Item { node, parent, .. } = &self.items[index];
+                is_missing[index] = is_missing[*parent] && !node.is_ephemeral();
+                part.extend((!is_missing[index]).then_some(index));
+            }
+            progress((before - rest.len()) as u64);
+            for (found, index) in iter::zip(self.look_up(client, &part)?, part) {
+                self.decide(index, found.as_ref());
+                is_missing[index] = self.items[index].action == Action::Create;
+            }
+            count = (count * 32).min(COMPARED_MAX);
+        }
+        Ok(())
     }
 
     /// Lets the missing ancestors inherit their ACL, down to the first that is protected in the source.
@@ -394,31 +412,30 @@ impl Plan {
 
     /// Reads the items at `indexes` from the server.
     pub(super) fn look_up(&self, client: &Client, indexes: &[usize]) -> Result<Vec<Option<Found>>, SubtreeError> {
-        let paths = || indexes.iter().map(|index| &self.items[*index].node.path);
-        let mut requests = Vec::new();
-        for path in paths() {
-            requests.push(Request::GetData {
+        let nodes = || indexes.iter().map(|index| &self.items[*index].node);
+        let requests = nodes().flat_map(|Node { path, data, .. }| {
+            let get_data = |path| Request::GetData { path, watch: false };
+            let exists = Request::Exists {
                 path: path.into(),
                 watch: false,
-            });
-            requests.push(Request::GetAcl { path: path.into() });
-            requests.push(Request::Exists {
-                path: path.into(),
-                watch: false,
-            });
-            requests.push(Request::GetData {
-                path: kind::question(path).into(),
-                watch: false,
-            });
-        }
-        let answers = client.call_all(&requests)?;
-        iter::zip(paths(), answers.as_chunks().0)
-            .map(|(path, answers)| match found(answers) {
+            };
+            [
+                (get_data(path.into()), Some(data.as_ref().map_or(0, Vec::len))),
+                (Request::GetAcl { path: path.into() }, None),
+                (exists, None),
+                (get_data(kind::question(path).into()), Some(0)),
+            ]
+        });
+        let mut answers = client.answers(requests);
+        let found = nodes().map(|node| {
+            let mut next = || answers.next().unwrap_or(Err(ClientError::Closed));
+            match found(&[next()?, next()?, next()?, next()?], node) {
                 Ok(found) => Ok(Some(found)),
                 Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
-                Err(error) => Err(SubtreeError::Read(path.clone(), error)),
-            })
-            .collect()
+                Err(error) => Err(SubtreeError::Read(node.path.clone(), error)),
+            }
+        });
+        found.collect()
     }
 
     /// Sets the action of an item. The action of its parent must be set.
@@ -435,7 +452,7 @@ impl Plan {
             None => Action::Create,
             Some(found) if found.is_ephemeral() => Action::Ephemeral,
             Some(found) => {
-                let data = !found.has_data_of(node);
+                let data = !found.has_same_data();
                 let shown = found.acl.as_deref().unwrap_or_default();
                 is_unfinished = found.stat.is_some_and(|stat| stat.aversion == 0) && access::has_loan(shown, &node.acl);
                 let acl = match existing {
@@ -445,8 +462,8 @@ impl Plan {
                 match data || acl {
                     false => Action::Same,
                     true if overwrites => Action::Update { data, acl },
-                    true if is_unfinished && found.may_be(node) => Action::Update { data: false, acl },
-                    true if (data && found.data.is_some()) || (acl && found.acl.is_some()) => Action::Kept,
+                    true if is_unfinished && found.may_be_copy() => Action::Update { data: false, acl },
+                    true if (data && found.has_same_data.is_some()) || (acl && found.acl.is_some()) => Action::Kept,
                     true => Action::Unreadable,
                 }
             }
@@ -460,7 +477,7 @@ impl Plan {
         item.may_be_lent = shown.is_some_and(|shown| access::may_have_loan(shown, &item.node.acl));
         item.is_masked = shown.is_some_and(|shown| shown.iter().any(acl::is_masked));
         item.shown_kind = found.and_then(|found| found.kind);
-        item.has_own_data = found.is_some_and(|found| found.has_own_data(&item.node));
+        item.has_own_data = found.is_some_and(Found::has_own_data);
         let hides_data = item.has_own_data && item.action == Action::Update { data: true, acl: true };
         item.interim_acl = hides_data
             .then(|| access::interim(shown.unwrap_or_default(), &item.node.acl))
@@ -512,11 +529,11 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
 
 /// Decodes the answers to getData, getACL, exists and the question for the kind. Each needs other permissions, depending
 /// on the release.
-fn found([data, acl, stat, kind]: &[Answer; 4]) -> Result<Found, ClientError> {
+fn found([data, acl, stat, kind]: &[Answer; 4], node: &Node) -> Result<Found, ClientError> {
     let (acl, stat_of_acl) = if_permitted(acl, response::acl)?.unzip();
     let kind = kind.as_deref().ok().map(response::data).transpose()?;
     Ok(Found {
-        data: if_permitted(data, response::data)?.map(|(data, _)| data),
+        has_same_data: if_permitted(data, response::data)?.map(|(data, _)| data == node.data),
         acl,
         stat: if_permitted(stat, response::stat)?.or(stat_of_acl),
         kind: kind.and_then(|(data, _)| kind::decode(&data.unwrap_or_default())),
@@ -554,7 +571,7 @@ mod tests {
                 is_sequential: false,
             };
             let found = Found {
-                data: None,
+                has_same_data: None,
                 acl: shown.cloned(),
                 stat: None,
                 kind: None,

@@ -3,16 +3,13 @@
 //! A walk finds the znodes and their kinds first, because the first line of an export depends on the kinds. The data and
 //! the ACLs follow, and their Stats are the second look of [`steady`](super::steady).
 
-use std::collections::VecDeque;
-
 use zebu_proto::client::{Request, response};
 use zebu_proto::{Acl, ErrorCode, Owner, Stat, path};
 
 use super::steady::FirstLook;
-use super::walk::AHEAD;
 use super::{Entry, Node, Reads, SubtreeError, Walk, is_reserved, is_sequential, relative};
-use crate::client::bulk::Answer;
-use crate::{Client, ClientError, acl};
+use crate::client::bulk::{self, Answer};
+use crate::{Client, ClientError, Pipeline, acl};
 
 /// What a [`Reading`] does about other clients' changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,9 +30,10 @@ pub struct Reading<'a> {
     first: FirstLook,
     /// For each znode of the first look: its kind if the server has shown it, and whether its name is sequential.
     traits: Vec<(Option<Owner>, bool)>,
-    /// How many znodes have had their second look. `None` after the end.
-    read: Option<usize>,
-    ready: VecDeque<(Node, Stat)>,
+    /// The requests of the second look, each with the index of its znode.
+    pipeline: Pipeline<usize>,
+    /// For how many znodes those have been made. `None` after the end.
+    asked: Option<usize>,
     /// The last znode that was left out. Znodes below it have no parent in the copy.
     deleted: Option<String>,
 }
@@ -84,8 +82,8 @@ impl<'a> Reading<'a> {
             changes,
             first,
             traits,
-            read: Some(0),
-            ready: VecDeque::new(),
+            pipeline: Pipeline::repeating(client),
+            asked: Some(0),
             deleted: None,
         })
     }
@@ -103,23 +101,17 @@ impl<'a> Reading<'a> {
         znodes.all(|((_, stat), (kind, _))| kind.is_some() || stat.ephemeral_owner != 0)
     }
 
-    /// Reads the znodes from `start` on in one pipeline. Returns where the next one starts, or `None` at the end.
-    fn read_ahead(&mut self, start: usize) -> Result<Option<usize>, SubtreeError> {
-        let end = self.traits.len().min(start + AHEAD);
-        if start == end {
-            return self.first.settle(self.client).map(|()| None);
-        }
-        let mut requests = Vec::new();
-        for (path, _) in &self.first.znodes()[start..end] {
-            requests.push(Request::GetData {
-                path: path.into(),
-                watch: false,
-            });
-            requests.extend(self.acl.is_none().then(|| Request::GetAcl { path: path.into() }));
-        }
-        let answers = self.client.call_all(&requests)?;
-        for (index, answers) in (start..).zip(answers.chunks(1 + usize::from(self.acl.is_none()))) {
-            let content = match self.content(answers) {
+    /// Returns the next znode that still exists, or `None` at the end.
+    fn read_next(&mut self) -> Result<Option<(Node, Stat)>, SubtreeError> {
+        loop {
+            self.ask_ahead();
+            let Some((index, data)) = self.pipeline.pop() else {
+                return self.first.settle(self.client).map(|()| None);
+            };
+            let data = bulk::answer(data)?;
+            let acl = self.acl.is_none().then(|| self.pipeline.pop()).flatten();
+            let acl = acl.map(|(_, acl)| bulk::answer(acl)).transpose()?;
+            let content = match self.content(data, acl) {
                 Ok(content) => Some(content),
                 Err(ClientError::Refused(ErrorCode::NoNode)) if index > 0 => None,
                 Err(error) => return Err(SubtreeError::Read(self.first.znodes()[index].0.clone(), error)),
@@ -128,33 +120,51 @@ impl<'a> Reading<'a> {
                 self.first
                     .compare(index, content.as_ref().map(|content| &content.stat))?;
             }
-            self.take(index, content)?;
+            if let Some(read) = self.node(index, content)? {
+                return Ok(Some(read));
+            }
         }
-        Ok(Some(end))
     }
 
-    fn content(&self, answers: &[Answer]) -> Result<Content, ClientError> {
-        let body = |index: usize| answers[index].as_ref().map_err(|code| ClientError::Refused(*code));
-        let (data, stat) = response::data(body(0)?)?;
-        let (acl, stat) = match self.acl {
-            Some(acl) => (acl.to_vec(), stat),
-            None => response::acl(body(1)?)?,
+    fn ask_ahead(&mut self) {
+        while self.pipeline.has_room()
+            && let Some(index) = &mut self.asked
+            && let Some((path, stat)) = self.first.znodes().get(*index)
+        {
+            let data = Request::GetData {
+                path: path.into(),
+                watch: false,
+            };
+            (self.pipeline).push_expecting(*index, &data, stat.data_length.try_into().ok());
+            if self.acl.is_none() {
+                self.pipeline.push(*index, &Request::GetAcl { path: path.into() });
+            }
+            *index += 1;
+        }
+    }
+
+    fn content(&self, data: Answer, acl: Option<Answer>) -> Result<Content, ClientError> {
+        let (data, stat) = response::data(&data.map_err(ClientError::Refused)?)?;
+        let (acl, stat) = match acl {
+            Some(answer) => response::acl(&answer.map_err(ClientError::Refused)?)?,
+            None => (self.acl.unwrap_or_default().to_vec(), stat),
         };
         Ok(Content { data, acl, stat })
     }
 
-    fn take(&mut self, index: usize, content: Option<Content>) -> Result<(), SubtreeError> {
+    /// Returns `None` if the znode or one above it has been deleted.
+    fn node(&mut self, index: usize, content: Option<Content>) -> Result<Option<(Node, Stat)>, SubtreeError> {
         let ((path, stat), (kind, is_sequential)) = (&self.first.znodes()[index], self.traits[index]);
         if self
             .deleted
             .as_ref()
             .is_some_and(|deleted| relative(path, deleted).is_some())
         {
-            return Ok(());
+            return Ok(None);
         }
         let Some(Content { data, acl, .. }) = content else {
             self.deleted = Some(path.clone());
-            return Ok(());
+            return Ok(None);
         };
         if self.acl.is_none() && acl.iter().any(acl::is_masked) {
             return Err(SubtreeError::Masked(path.clone()));
@@ -167,8 +177,7 @@ impl<'a> Reading<'a> {
             kind.unwrap_or(Owner::None),
             is_sequential,
         );
-        self.ready.push_back((node, *stat));
-        Ok(())
+        Ok(Some((node, *stat)))
     }
 }
 
@@ -183,16 +192,9 @@ impl Iterator for Reading<'_> {
     type Item = Result<(Node, Stat), SubtreeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        while self.ready.is_empty() {
-            let start = self.read.take()?;
-            match self.read_ahead(start) {
-                Ok(next) => self.read = next,
-                Err(error) => {
-                    self.ready.clear();
-                    return Some(Err(error));
-                }
-            }
-        }
-        self.ready.pop_front().map(Ok)
+        self.asked?;
+        let next = self.read_next().transpose();
+        self.asked = self.asked.filter(|_| matches!(next, Some(Ok(_))));
+        next
     }
 }

@@ -1,16 +1,18 @@
 //! Visits the nodes of a subtree.
 
-use std::borrow::Cow;
+use std::cell::Cell;
+use std::iter;
 
 use zebu_proto::client::{Request, kind, response};
 use zebu_proto::{Acl, ErrorCode, Owner, Stat};
 
 use super::SubtreeError;
-use crate::client::bulk::Answer;
-use crate::{Client, ClientError, child_path};
+use crate::client::bulk::{self, Answer};
+use crate::{Client, ClientError, Pipeline, child_path};
 
-/// How many of the next nodes are read together. Each may have a megabyte of data.
-pub(super) const AHEAD: usize = 256;
+/// How many of the next nodes may be read before their turn, and how much memory their lists of children may take.
+const AHEAD: usize = 4096;
+const AHEAD_BYTES_MAX: usize = 2 << 20;
 
 /// What a walk reads, besides the children and the Stat of each node.
 #[derive(Clone, Copy, Debug, Default)]
@@ -55,114 +57,188 @@ pub struct Walk<'a> {
     reads: Reads,
     /// The known nodes that have not been yielded, the next one last. Recursion could overflow on a deep tree.
     stack: Vec<Slot>,
+    /// The nodes that lack only their data. That is read last, when its size is known.
+    without_data: Pipeline<Entry>,
 }
 
 enum Slot {
-    Unread { path: String, depth: usize, is_last: bool },
+    Unread(Place),
     Read(Box<Entry>),
+}
+
+struct Place {
+    path: String,
+    depth: usize,
+    is_last: bool,
 }
 
 impl<'a> Walk<'a> {
     /// Prepares a walk. Nothing is sent before the first call of `next`.
     pub fn new(client: &'a Client, root: &str, reads: Reads) -> Self {
         let (path, depth, is_last) = (root.to_owned(), 0, true);
-        let stack = vec![Slot::Unread { path, depth, is_last }];
-        Self { client, reads, stack }
+        let stack = vec![Slot::Unread(Place { path, depth, is_last })];
+        Self {
+            client,
+            reads,
+            stack,
+            without_data: Pipeline::repeating(client),
+        }
+    }
+
+    fn next_without_data(&mut self) -> Result<Option<Entry>, SubtreeError> {
+        loop {
+            match self.stack.pop() {
+                None => return Ok(None),
+                Some(Slot::Read(entry)) => return Ok(Some(*entry)),
+                Some(unread) => self.stack.push(unread),
+            }
+            self.read_ahead()?;
+        }
+    }
+
+    fn next_with_data(&mut self) -> Result<Option<Entry>, SubtreeError> {
+        loop {
+            while self.without_data.has_room()
+                && let Some(entry) = self.next_without_data()?
+            {
+                let bytes = entry.stat.map_or(0, |stat| stat.data_length).try_into().ok();
+                let request = get_data(entry.path.clone());
+                self.without_data.push_expecting(entry, &request, bytes);
+            }
+            let Some((mut entry, reply)) = self.without_data.pop() else {
+                return Ok(None);
+            };
+            match bulk::answer(reply)? {
+                Ok(body) => entry.data = response::data(&body).map_err(ClientError::from)?.0,
+                Err(ErrorCode::NoAuth) if entry.depth > 0 => entry.stat = None,
+                Err(ErrorCode::NoNode) if entry.depth > 0 => continue,
+                Err(code) => return Err(SubtreeError::Read(entry.path, ClientError::Refused(code))),
+            }
+            return Ok(Some(entry));
+        }
     }
 
     /// Reads the next nodes in one pipeline, whatever their levels, and puts their children on the stack.
     fn read_ahead(&mut self) -> Result<(), SubtreeError> {
         let next = self.stack.split_off(self.stack.len().saturating_sub(AHEAD));
-        let Reads { data, acl, watch, .. } = self.reads;
-        let mut requests = Vec::new();
-        for slot in &next {
-            if let Slot::Unread { path, .. } = slot {
-                let path = || Cow::from(path);
-                requests.push(Request::GetChildren2 { path: path(), watch });
-                requests.extend(data.then(|| Request::GetData {
-                    path: path(),
-                    watch: false,
-                }));
-                requests.extend(acl.then(|| Request::GetAcl { path: path() }));
-                requests.extend(self.reads.kind.then(|| Request::GetData {
-                    path: kind::question(&path()).into(),
-                    watch: false,
-                }));
-            }
-        }
-        let mut answers = self.client.call_all(&requests)?.into_iter();
-        for slot in next {
-            let Slot::Unread { path, depth, is_last } = slot else {
-                self.stack.push(slot);
-                continue;
+        let mut entries = self.read(&next)?.into_iter();
+        // The slots are handled in the order of the walk, and so are collected the other way round.
+        let mut slots = Vec::with_capacity(next.len());
+        for slot in next.into_iter().rev() {
+            let (place, found) = match slot {
+                Slot::Unread(place) if let Some(found) = entries.next() => (place, found),
+                slot => {
+                    slots.push(slot);
+                    continue;
+                }
             };
-            let mut entry = Entry {
-                path,
-                depth,
-                is_last,
-                ..Entry::default()
+            let Place { path, depth, is_last } = place;
+            let entry = match found {
+                Ok(entry) => entry,
+                Err(ClientError::Refused(ErrorCode::NoAuth)) if depth > 0 => Box::default(),
+                Err(ClientError::Refused(ErrorCode::NoNode)) if depth > 0 => continue,
+                Err(error) => return Err(SubtreeError::Read(path, error)),
             };
-            let filled = fill(&mut entry, self.reads, &mut answers);
             self.reads.kind &= depth > 0 || entry.kind.is_some();
-            match filled {
-                Ok(()) => self.push(entry),
-                Err(ClientError::Refused(ErrorCode::NoAuth)) if depth > 0 => self.push(entry),
-                Err(ClientError::Refused(ErrorCode::NoNode)) if depth > 0 => {}
-                Err(error) => return Err(SubtreeError::Read(entry.path, error)),
-            }
+            self.expand(entry, Place { path, depth, is_last }, &mut slots);
         }
+        self.stack.extend(slots.into_iter().rev());
         Ok(())
     }
 
-    fn push(&mut self, entry: Entry) {
+    /// Reads the unread nodes from the last slot backwards, until enough is held. The entries lack their places.
+    fn read(&self, slots: &[Slot]) -> Result<Vec<Result<Box<Entry>, ClientError>>, ClientError> {
+        let (mut held_bytes, mut paths) = (0, Vec::new());
+        for slot in slots.iter().rev() {
+            match slot {
+                Slot::Unread(place) => paths.push(place.path.as_str()),
+                Slot::Read(entry) => held_bytes += entry.bytes(),
+            }
+        }
+        let held_bytes = Cell::new(held_bytes);
+        let wanted = (0..)
+            .zip(paths)
+            .take_while(|(index, _)| *index == 0 || held_bytes.get() < AHEAD_BYTES_MAX);
+        let mut answers = (self.client).answers(wanted.flat_map(|(_, path)| requests(path, self.reads)));
+        let mut entries = Vec::new();
+        while let Some(children) = answers.next().transpose()? {
+            let mut next = |is_requested: bool| is_requested.then(|| answers.next()).flatten().transpose();
+            let others = [next(self.reads.acl)?, next(self.reads.kind)?];
+            let entry = decode(children, others);
+            held_bytes.update(|bytes| bytes + entry.as_ref().map_or(0, |entry| entry.bytes()));
+            entries.push(entry);
+        }
+        Ok(entries)
+    }
+
+    /// Adds the slots of a node that has been read, and of its children.
+    fn expand(&self, mut entry: Box<Entry>, place: Place, slots: &mut Vec<Slot>) {
+        (entry.path, entry.depth, entry.is_last) = (place.path, place.depth, place.is_last);
+        let at = slots.len();
         if self.reads.depth_max != Some(entry.depth) {
-            let children = entry.children.iter().rev().enumerate();
-            self.stack.extend(children.map(|(index, name)| Slot::Unread {
-                path: child_path(&entry.path, name),
-                depth: entry.depth + 1,
-                is_last: index == 0,
+            slots.extend((1..).zip(&entry.children).map(|(number, name)| {
+                Slot::Unread(Place {
+                    path: child_path(&entry.path, name),
+                    depth: entry.depth + 1,
+                    is_last: number == entry.children.len(),
+                })
             }));
         }
-        self.stack.push(Slot::Read(Box::new(entry)));
+        slots.insert(at, Slot::Read(entry));
     }
 }
 
-/// Decodes the answers for one node. Consumes all of them, even if one is a refusal.
-fn fill(entry: &mut Entry, reads: Reads, answers: &mut impl Iterator<Item = Answer>) -> Result<(), ClientError> {
-    let [children, data, acl, kind] = [true, reads.data, reads.acl, reads.kind].map(|is_requested| {
-        let answer = if is_requested { answers.next() } else { None };
-        answer.transpose().map_err(ClientError::Refused)
-    });
-    let (mut children, stat) = response::children(&children?.unwrap_or_default())?;
-    if let Some(body) = data? {
-        entry.data = response::data(&body)?.0;
+impl Entry {
+    /// Returns roughly how much memory the children take while a walk holds the entry.
+    const fn bytes(&self) -> usize {
+        self.children.len() * 128
     }
-    if let Some(body) = acl? {
-        entry.acl = response::acl(&body)?.0;
+}
+
+/// Returns the requests for one node, each with the size of its reply if that is known.
+fn requests(path: &str, reads: Reads) -> impl Iterator<Item = (Request<'_>, Option<usize>)> {
+    let watch = reads.watch;
+    let acl = reads.acl.then(|| (Request::GetAcl { path: path.into() }, None));
+    let kind = reads.kind.then(|| (get_data(kind::question(path)), Some(0)));
+    let path = path.into();
+    iter::once((Request::GetChildren2 { path, watch }, None))
+        .chain(acl)
+        .chain(kind)
+}
+
+fn get_data(path: String) -> Request<'static> {
+    let (path, watch) = (path.into(), false);
+    Request::GetData { path, watch }
+}
+
+/// Decodes the answers for one node.
+fn decode(children: Answer, [acl, kind]: [Option<Answer>; 2]) -> Result<Box<Entry>, ClientError> {
+    let (mut children, stat) = response::children(&children.map_err(ClientError::Refused)?)?;
+    let mut entry = Box::<Entry>::default();
+    if let Some(answer) = acl {
+        entry.acl = response::acl(&answer.map_err(ClientError::Refused)?)?.0;
     }
-    if let Ok(Some(body)) = kind {
+    if let Some(Ok(body)) = kind {
         entry.kind = kind::decode(&response::data(&body)?.0.unwrap_or_default());
     }
     // A child without a name would be the root again, and the walk would never end.
     children.retain(|name| !name.is_empty());
     children.sort_unstable();
     (entry.children, entry.stat) = (children, Some(stat));
-    Ok(())
+    Ok(entry)
 }
 
 impl Iterator for Walk<'_> {
     type Item = Result<Entry, SubtreeError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        loop {
-            match self.stack.pop()? {
-                Slot::Read(entry) => return Some(Ok(*entry)),
-                unread => self.stack.push(unread),
-            }
-            if let Err(error) = self.read_ahead() {
-                self.stack.clear();
-                return Some(Err(error));
-            }
+        let next = match self.reads.data {
+            true => self.next_with_data(),
+            false => self.next_without_data(),
+        };
+        if next.is_err() {
+            (self.stack, self.without_data) = (Vec::new(), Pipeline::repeating(self.client));
         }
+        next.transpose()
     }
 }

@@ -1,5 +1,6 @@
-//! Runs commands from a pipe or a file, one after the other.
+//! Runs commands from a pipe or a file.
 
+use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
 use std::process::ExitCode;
@@ -8,15 +9,17 @@ use std::sync::Arc;
 use encoding_rs::Encoding;
 use encoding_rs_io::DecodeReaderBytesBuilder;
 use jiff::tz::TimeZone;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use zebu_client::Servers;
 use zebu_proto::text::NotText;
 
+use super::ahead::Runner;
 use super::context::{Announce, Context, Settings};
 use super::error::ShellError;
 use super::run::Flow;
 use super::script::Script;
 use super::sink::{Format, Sink};
-use super::{events, output, report, zk_cli};
+use super::{events, output, zk_cli};
 use crate::common::locale;
 use crate::common::size::size;
 
@@ -26,6 +29,8 @@ use crate::common::size::size;
 /// for zkCli rely on earlier failures being ignored. For example, a script may try to create a node that already exists
 /// and still expect exit code 0.
 ///
+/// `has_arrived` says whether `lines` can be read without waiting.
+///
 /// # Errors
 /// If lines cannot be read, results cannot be written, or the session's thread cannot be started.
 pub(super) fn run(
@@ -33,19 +38,32 @@ pub(super) fn run(
     servers: Servers,
     format: Format,
     lines: &mut dyn BufRead,
+    has_arrived: &dyn Fn() -> bool,
 ) -> Result<ExitCode, ShellError> {
     // Quoting or Base64 makes a value longer, but at most twice as long.
     let bytes_max = settings.frame_bytes_max.saturating_mul(2);
-    let mut lines = BufReader::new(ShortLines {
-        input: lines,
+    let context = Context::open(settings, servers, announce(format))?;
+    let mut out = output(format);
+    let runner = RefCell::new(Runner::new(context, Sink::new(format, TimeZone::system(), &mut *out)));
+    let stop = Cell::new(None);
+    // The writer of the commands may wait for their results.
+    let before_read = || match runner.borrow_mut() {
+        mut runner if runner.is_behind() && !has_arrived() => runner.catch_up().map_err(|error| stop.set(Some(error))),
+        _ => Ok(()),
+    };
+    let input = ShortLines {
+        input: Announced(lines, &before_read),
         bytes_max,
         bytes: 0,
-    });
-    let mut context = Context::open(settings, servers, announce(format))?;
-    let mut out = output(format);
-    let mut sink = Sink::new(format, TimeZone::system(), &mut *out);
-    let mut last_code = 0;
-    let mut has_failed = false;
+    };
+    let result = run_lines(BufReader::new(input), format, &runner);
+    let mut runner = runner.into_inner();
+    stop.take().map_or(Ok(()), Err)?;
+    runner.catch_up()?;
+    result.map(|()| runner.leave())
+}
+
+fn run_lines(mut lines: impl BufRead, format: Format, runner: &RefCell<Runner<'_>>) -> Result<(), ShellError> {
     // A byte-order mark names the encoding, whatever the locale is.
     let has_mark = Encoding::for_bom(lines.fill_buf().map_err(ShellError::Input)?).is_some();
     let (input, line) = (decoded(&mut lines).map_err(ShellError::Input)?, VecDeque::new());
@@ -54,27 +72,28 @@ pub(super) fn run(
         false => Box::new(BufReader::new(Typed { input, line })),
     };
     let mut script = Script::new(lines, format.surplus());
-    while let Some(line) = script.next_command()? {
-        match context.run_line(&line, &mut sink) {
-            Ok(Flow::Go) if line.trim_ascii().is_empty() => {}
-            Ok(Flow::Go) => last_code = 0,
-            Ok(Flow::Quit) => break,
-            // Like zkCli, run the remaining commands even if the reader has closed the pipe, as in `zkCli.sh <
-            // commands.txt | head`. A script that stopped there would be half done, with exit code 0.
-            Err(error) if error.is_broken_pipe() => last_code = 0,
-            Err(error @ (ShellError::Output(_) | ShellError::Interrupted)) => return Err(error),
-            Err(error) => {
-                last_code = zk_cli::exit_code(&error, format);
-                has_failed = true;
-                report(&error, format);
-            }
-        }
+    while let Some(line) = script.next_command()?
+        && runner.borrow_mut().take(&line, script.line_number())? == Flow::Go
+    {}
+    Ok(())
+}
+
+/// Returns whether a read of standard input would not wait.
+pub(super) fn has_input_arrived() -> bool {
+    let input = io::stdin();
+    let mut polled = [PollFd::new(&input, PollFlags::IN)];
+    poll(&mut polled, Some(&Timespec::default())).is_ok()
+        && polled[0].revents().intersects(PollFlags::IN | PollFlags::HUP)
+}
+
+/// Calls a function before each read, and fails if that does.
+struct Announced<'a, R>(R, &'a dyn Fn() -> Result<(), ()>);
+
+impl<R: Read> Read for Announced<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.1().map_err(|()| io::ErrorKind::Other)?;
+        self.0.read(buffer)
     }
-    zk_cli::leave(&mut context, format);
-    Ok(ExitCode::from(match format {
-        Format::ZkCli => last_code,
-        Format::Text | Format::Json => has_failed.into(),
-    }))
 }
 
 /// Refuses a line that is too long to be a command, before it fills the memory.

@@ -2,13 +2,14 @@
 //!
 //! Each input line passes through these modules:
 //!
-//! 1. `interactive` reads the line from a terminal, or `batch` reads it from a pipe or file.
+//! 1. `interactive` reads the line from a terminal, or `batch` reads it from a pipe or file, and passes it to `ahead`.
 //! 2. `words` splits the line into words.
 //! 3. `command` parses the words, using the command table in `spec`.
 //! 4. `run` executes the command, using the session provided by `zebu_client`.
 //! 5. `sink` prints the results as text or JSON.
 
 mod acls;
+mod ahead;
 mod batch;
 mod command;
 mod complete;
@@ -26,6 +27,7 @@ mod prune;
 mod quota;
 mod run;
 mod script;
+mod single;
 mod sink;
 mod spec;
 mod subtree;
@@ -235,7 +237,13 @@ impl Shell {
         if !self.command.is_empty() {
             return one_command(&self.command, settings, servers, format);
         }
-        batch::run(settings, servers, format, &mut io::stdin().lock())
+        batch::run(
+            settings,
+            servers,
+            format,
+            &mut io::stdin().lock(),
+            &batch::has_input_arrived,
+        )
     }
 }
 

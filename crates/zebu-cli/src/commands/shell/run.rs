@@ -8,13 +8,14 @@ use zebu_proto::ErrorCode;
 use zebu_proto::text;
 
 use super::acls;
-use super::command::{Command, Create, DataForm, Members, Parsed, Reconfig, UsageError};
+use super::command::{Command, DataForm, Members, Parsed, Reconfig, UsageError};
 use super::context::Context;
 use super::error::{On as _, ShellError, TransferError};
 use super::events;
 use super::help;
 use super::outcome::Outcome;
 use super::quota::{self, Quota};
+use super::single::{self, Reply};
 use super::sink::{Format, Sink};
 use super::subtree::{self, Visit};
 use super::survey;
@@ -64,16 +65,10 @@ impl Context {
             }
             ShellError::Usage { error, name }
         })?;
-        let Some(Parsed { command, remark }) = parsed else {
+        let Some(parsed) = parsed else {
             return Ok(Flow::Go);
         };
-        if let Some(remark) = remark {
-            // Ignore errors: even if the remark cannot be printed, the command must run.
-            let _ = sink.remark(remark);
-        }
-        let result = self.run(command, sink);
-        // Finish the output even after an error, so that earlier results are printed.
-        let ended = sink.end();
+        let result = self.run_parsed(parsed, None, sink);
         if interrupt::is_pending() {
             if let Err(error) = &result {
                 super::report(error, sink.format());
@@ -81,6 +76,23 @@ impl Context {
             self.close();
             return Err(ShellError::Interrupted);
         }
+        result
+    }
+
+    /// Runs a command. If it has a `reply`, its request was sent ahead.
+    pub(super) fn run_parsed(
+        &mut self,
+        Parsed { command, remark }: Parsed,
+        reply: Option<Reply>,
+        sink: &mut Sink<'_>,
+    ) -> Result<Flow, ShellError> {
+        if let Some(remark) = remark {
+            // Ignore errors: even if the remark cannot be printed, the command must run.
+            let _ = sink.remark(remark);
+        }
+        let result = self.run(command, reply, sink);
+        // Finish the output even after an error, so that earlier results are printed.
+        let ended = sink.end();
         let flow = result.map_err(|error| self.with_identities(error, sink.format()))?;
         ended?;
         Ok(flow)
@@ -96,7 +108,7 @@ impl Context {
         }
     }
 
-    fn run(&mut self, command: Command, sink: &mut Sink<'_>) -> Result<Flow, ShellError> {
+    fn run(&mut self, command: Command, reply: Option<Reply>, sink: &mut Sink<'_>) -> Result<Flow, ShellError> {
         match command {
             Command::Quit => {
                 self.close();
@@ -150,7 +162,10 @@ impl Context {
                     chroot: self.chroot(),
                     has_input: self.has_input,
                 };
-                let result = nodes.run(command, sink);
+                let result = match reply {
+                    Some(reply) => nodes.show(command, reply, sink),
+                    None => nodes.run(command, sink),
+                };
                 let code = result.as_ref().err().and_then(ShellError::code);
                 if code == Some(ErrorCode::NoNode) && self.chroot().has_servers() {
                     self.chroot().warn_if_missing(self.client()?);
@@ -174,6 +189,13 @@ struct Nodes<'a> {
 
 impl Nodes<'_> {
     fn run(&self, command: Command, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+        if let Some(request) = single::request(&command, self.chroot) {
+            let reply = match single::is_write(&command) {
+                true => self.client.write(&request),
+                false => self.client.read(&request),
+            };
+            return self.show(command, reply, sink);
+        }
         let outcome = match command {
             Command::AddAuth { scheme, auth } => {
                 self.client.add_auth(&scheme, auth.as_bytes())?;
@@ -190,36 +212,10 @@ impl Nodes<'_> {
                 watch,
                 stat,
             } => self.config(clients_only, watch, stat)?,
-            Command::Create(create) => self.create(&create)?,
-            Command::Delete { path, version } => {
-                self.client
-                    .delete(&self.chroot.full(&path), version)
-                    .writing(path.as_str())?;
-                Outcome::Done
-            }
             Command::DeleteAll { path, batch } => self.delete_all(&path, batch)?,
             Command::DelQuota { path, limits } => {
                 self.quota(&path).delete(&limits)?;
                 Outcome::Done
-            }
-            Command::Get {
-                path,
-                form,
-                watch,
-                stat: show_stat,
-            } => {
-                let (data, stat) = self
-                    .client
-                    .data(&self.chroot.full(&path), watch)
-                    .reading(path.as_str())?;
-                let path = path.to_string();
-                Outcome::Data {
-                    path,
-                    data,
-                    form,
-                    stat,
-                    show_stat,
-                }
             }
             // Bare bytes would spoil the document.
             Command::GetToFile {
@@ -275,23 +271,6 @@ impl Nodes<'_> {
                     sink,
                 );
             }
-            Command::GetAcl { path, stat: show_stat } => {
-                let (acl, stat) = self.client.acl(&self.chroot.full(&path)).reading(path.as_str())?;
-                let path = path.to_string();
-                Outcome::Acl {
-                    path,
-                    acl,
-                    stat,
-                    show_stat,
-                }
-            }
-            Command::GetAllChildrenNumber { path } => {
-                let number = self
-                    .client
-                    .all_children_number(&self.chroot.full(&path))
-                    .reading(path.as_str())?;
-                Outcome::Count(usize::try_from(number).unwrap_or(0))
-            }
             Command::GetEphemerals { path } => self.ephemerals(path.as_ref())?,
             Command::ListQuota { path: Some(path) } => self.quota(&path).list()?,
             Command::ListQuota { path: None } => return quota::list_all(self.client, self.chroot, sink),
@@ -301,25 +280,6 @@ impl Nodes<'_> {
                 stat: _,
                 recursive: true,
             } => return self.list_all(&path, watch, sink),
-            Command::Ls {
-                path,
-                watch,
-                stat: show_stat,
-                recursive: false,
-            } => {
-                let (mut children, stat) = self
-                    .client
-                    .children(&self.chroot.full(&path), watch)
-                    .reading(path.as_str())?;
-                children.sort_unstable();
-                let path = path.to_string();
-                Outcome::Children {
-                    path,
-                    children,
-                    stat,
-                    show_stat,
-                }
-            }
             Command::Reconfig(reconfig) => self.reconfig(reconfig)?,
             Command::RemoveWatches { path, kind, local } => {
                 let removed = self.client.remove_watches(&self.chroot.full(&path), kind, local);
@@ -328,65 +288,22 @@ impl Nodes<'_> {
                 }
                 Outcome::Done
             }
-            Command::Set {
-                path,
-                data,
-                version,
-                stat: show_stat,
-            } => {
-                let full = self.chroot.full(&path);
-                let stat = self
-                    .client
-                    .set_data(&full, Some(&data), version)
-                    .writing(path.as_str())
-                    .map_err(by_size(&full, &data))?;
-                let path = path.to_string();
-                Outcome::Stat { path, stat, show_stat }
-            }
-            Command::SetAcl {
-                path,
-                acl,
-                version,
-                stat: show_stat,
-                recursive: false,
-            } => {
-                let full = self.chroot.full(&path);
-                let stat = self.client.set_acl(&full, &acl, version).writing(path.as_str())?;
-                let path = path.to_string();
-                Outcome::Stat { path, stat, show_stat }
-            }
             Command::SetAcl {
                 path,
                 acl,
                 version,
                 stat: _,
                 recursive: true,
-            } => acls::set_below(self.client, self.chroot, &path, &acl, version).map(|()| Outcome::Done)?,
+            } => {
+                acls::set_below(self.client, self.chroot, &path, &acl, version, sink.format())?;
+                Outcome::Done
+            }
             Command::EditAcl(edit) => acls::edit(self.client, self.chroot, &edit)?,
             Command::SetQuota { path, limits } => {
                 for warning in self.quota(&path).set(&limits)? {
                     sink.put(&warning)?;
                 }
                 Outcome::Done
-            }
-            Command::Stat { path, watch } => {
-                let stat = self
-                    .client
-                    .exists(&self.chroot.full(&path), watch)
-                    .reading(path.as_str())?;
-                let stat = stat
-                    .ok_or(ClientError::Refused(ErrorCode::NoNode))
-                    .reading(path.as_str())?;
-                let path = path.to_string();
-                Outcome::Stat {
-                    path,
-                    stat,
-                    show_stat: true,
-                }
-            }
-            Command::Sync { path } => {
-                self.client.sync(&self.chroot.full(&path)).reading(path.as_str())?;
-                Outcome::Synced
             }
             Command::Survey(survey) => {
                 return survey::run(self.client, self.chroot, &survey, sink).map_err(|error| self.retarget(error));
@@ -401,8 +318,18 @@ impl Nodes<'_> {
                 return job.run(sink).map_err(|error| self.retarget(error));
             }
             Command::WhoAmI => Outcome::Identities(self.client.identities()?),
-            // `Context::run` handles these commands.
-            Command::Close
+            // `single` and `Context::run` handle these commands.
+            Command::Create(_)
+            | Command::Delete { .. }
+            | Command::Get { .. }
+            | Command::GetAcl { .. }
+            | Command::GetAllChildrenNumber { .. }
+            | Command::Ls { .. }
+            | Command::Set { .. }
+            | Command::SetAcl { .. }
+            | Command::Stat { .. }
+            | Command::Sync { .. }
+            | Command::Close
             | Command::Connect { .. }
             | Command::Help { .. }
             | Command::History
@@ -412,6 +339,10 @@ impl Nodes<'_> {
             | Command::Version => return Ok(()),
         };
         Ok(sink.put(&outcome)?)
+    }
+
+    fn show(&self, command: Command, reply: Reply, sink: &mut Sink<'_>) -> Result<(), ShellError> {
+        Ok(sink.put(&single::outcome(command, self.chroot, reply)?)?)
     }
 
     /// Reads the file of `set -f`.
@@ -436,30 +367,6 @@ impl Nodes<'_> {
 
     fn shown(&self, full: &str) -> String {
         self.chroot.strip(full).to_owned()
-    }
-
-    fn create(&self, create: &Create) -> Result<Outcome, ShellError> {
-        let Create {
-            path,
-            data,
-            acl,
-            mode,
-            ttl_ms,
-        } = create;
-        let full = self.chroot.full(path);
-        // Under the chroot `/app`, `create -s /` must create `/app/0000000001`, not `/app0000000001`. The server simply
-        // appends the sequence number to the path, so add a trailing slash.
-        let full = if path.as_str() == "/" && !self.chroot.is_root() && mode.is_sequential() {
-            format!("{full}/")
-        } else {
-            full
-        };
-        let created = self
-            .client
-            .create(&full, data.as_deref(), acl.clone(), *mode, *ttl_ms)
-            .creating(path.as_str())
-            .map_err(by_size(&full, data.as_deref().unwrap_or_default()))?;
-        Ok(Outcome::Created(self.shown(&created)))
     }
 
     fn ephemerals(&self, path: Option<&NodePath>) -> Result<Outcome, ShellError> {
@@ -548,14 +455,6 @@ impl Nodes<'_> {
             stat,
             show_stat: reconfig.stat,
         })
-    }
-}
-
-/// Returns what marks the error of a write with this value.
-fn by_size(full: &str, data: &[u8]) -> fn(ShellError) -> ShellError {
-    match full.len() + data.len() > value::SMALL_BYTES_MAX {
-        true => ShellError::of_large_request,
-        false => |error| error,
     }
 }
 

@@ -81,6 +81,11 @@ impl<R: BufRead> Script<R> {
         Ok(Some(command))
     }
 
+    /// Returns the number of the line on which the last command has ended.
+    pub(super) const fn line_number(&self) -> usize {
+        self.lines_taken
+    }
+
     /// Returns the number of the next line that has this quote an odd number of times.
     fn find_partner(&mut self, quote: char) -> Result<Option<usize>, ShellError> {
         let mut at = 0;

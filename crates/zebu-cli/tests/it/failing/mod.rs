@@ -17,6 +17,7 @@ mod judge;
 pub(crate) mod relay;
 mod steady;
 mod whole;
+mod windows;
 mod world;
 
 use std::collections::BTreeMap;

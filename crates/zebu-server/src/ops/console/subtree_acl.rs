@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
-use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 use serde_json::json;
-use zebu_client::subtree::{self, SubtreeError};
+use zebu_client::subtree::{self, AclFate, AclWrites, SubtreeError};
 use zebu_client::{Client, ClientError};
 use zebu_http::{Request, StatusCode};
 use zebu_proto::{Acl, AclList, Perms};
@@ -18,10 +17,6 @@ use super::own_client::OwnClient;
 use super::walk::{Limits, Walk};
 use super::{Answer, Console, Refusal, acls, body, nodes, while_holding};
 use crate::state::shared::Shared;
-
-/// So many writes are sent together and can share an fsync, unless their paths and ACLs have more bytes than this.
-const GROUP_WRITES: usize = 256;
-const GROUP_BYTES: usize = 256 << 10;
 
 /// Handles `PUT subtree`. The body is that of `PUT acl`. Parameters: `path` and `dryRun`. With `compared`, which a dry run has
 /// answered, nothing is changed unless the ACLs to replace are those that the dry run has shown.
@@ -132,11 +127,14 @@ impl Survey {
             true => Refusal::unknown_outcome(),
             false => SubtreeError::Write(path.to_owned(), error).into(),
         };
-        let longest = self.paths.iter().map(String::len).max().unwrap_or_default();
-        let bytes = longest + acl.iter().map(|entry| 32 + entry.id.id.len()).sum::<usize>();
-        let together = NonZeroUsize::new((GROUP_BYTES / bytes).min(GROUP_WRITES)).unwrap_or(NonZeroUsize::MIN);
-        let mut changed = 0;
-        match subtree::set_acls(client, &self.paths, together, wanted, &failed, &mut changed) {
+        let writes = AclWrites {
+            client,
+            paths: &self.paths,
+            is_one_by_one: false,
+        };
+        let (fates, outcome) = writes.run(wanted, &failed);
+        let changed = fates.iter().filter(|fate| **fate == AclFate::Changed).count();
+        match outcome {
             Ok(()) => Ok(changed.into()),
             Err(refusal) => Err(refusal.and(format_args!("At least {changed} ACLs were changed."))),
         }

@@ -216,7 +216,7 @@ fn all_lines_from_a_pipe_run_and_the_exit_code_shows_failures() {
     let server = TestServer::start();
     let run = |mut lines: &[u8]| {
         let servers = Servers::parse(&server.server.client_address().to_string()).unwrap();
-        super::super::batch::run(SETTINGS, servers, Format::Text, &mut lines)
+        super::super::batch::run(SETTINGS, servers, Format::Text, &mut lines, &|| true)
     };
     let code = run(b"create /a\n\n  \ncreate -e /gone\nquit\ncreate /never\n").unwrap();
     assert_eq!(code, ExitCode::SUCCESS);
@@ -234,7 +234,7 @@ fn session_of_zk_cli_outlives_the_shell_unless_it_is_closed() {
     let server = TestServer::start();
     let run = |mut lines: &[u8]| {
         let servers = Servers::parse(&server.server.client_address().to_string()).unwrap();
-        super::super::batch::run(SETTINGS, servers, Format::ZkCli, &mut lines).unwrap()
+        super::super::batch::run(SETTINGS, servers, Format::ZkCli, &mut lines, &|| true).unwrap()
     };
     _ = run(b"create -e /left\n");
     _ = run(b"create -e /closed\nclose\n");

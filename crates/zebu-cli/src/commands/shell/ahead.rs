@@ -1,0 +1,210 @@
+//! Runs the lines of a script, and sends simple commands without waiting for the replies to earlier ones.
+//!
+//! Results and errors appear in the order of the lines. A script stops if its output fails, so a write is not sent before the
+//! reads above it have been printed: it may destroy what they read. That also lets a read be repeated after a lost connection.
+
+use std::process::ExitCode;
+
+use zebu_client::{ClientError, Pipeline};
+
+use super::command::{Command, Parsed};
+use super::context::Context;
+use super::error::ShellError;
+use super::run::Flow;
+use super::single;
+use super::sink::{Format, Sink};
+use super::{report, words, zk_cli};
+use crate::common::interrupt::{self, Deferral};
+use crate::common::json::note;
+
+/// A longer line runs alone. A Java server closes the connection if a request is too large, and its neighbours would be lost.
+const LINE_BYTES_MAX: usize = 128 << 10;
+
+/// A command whose request is in the pipeline.
+struct Queued {
+    line_number: usize,
+    parsed: Parsed,
+}
+
+/// The commands whose results are outstanding.
+struct Window {
+    pipeline: Pipeline<Queued>,
+    /// Whether a result must be printed before the next write is sent.
+    holds_writes: bool,
+    /// After Ctrl-C, the writes in flight still report their results.
+    deferral: Option<Deferral>,
+}
+
+/// One run of a script.
+pub(super) struct Runner<'a> {
+    context: Context,
+    sink: Sink<'a>,
+    window: Option<Window>,
+    /// Whether a command has tried the output.
+    has_printed: bool,
+    last_code: u8,
+    has_failed: bool,
+}
+
+impl<'a> Runner<'a> {
+    pub(super) const fn new(context: Context, sink: Sink<'a>) -> Self {
+        Self {
+            context,
+            sink,
+            window: None,
+            has_printed: false,
+            last_code: 0,
+            has_failed: false,
+        }
+    }
+
+    /// Runs a command, or only sends it.
+    ///
+    /// # Errors
+    /// If the script must stop. A command that merely fails is reported.
+    pub(super) fn take(&mut self, line: &[u8], line_number: usize) -> Result<Flow, ShellError> {
+        if line.trim_ascii().is_empty() {
+            return Ok(Flow::Go);
+        }
+        let Some(parsed) = self.parse_if_simple(line) else {
+            self.catch_up()?;
+            let result = self.context.run_line(line, &mut self.sink);
+            return self.account(result);
+        };
+        let is_write = single::is_write(&parsed.command);
+        while let Some(window) = &self.window
+            && (is_write && window.holds_writes || !window.pipeline.has_room() || interrupt::is_pending())
+        {
+            self.finish_oldest()?;
+        }
+        let client = self.context.client()?;
+        let window = self.window.get_or_insert_with(|| Window {
+            pipeline: Pipeline::new(client),
+            holds_writes: false,
+            deferral: None,
+        });
+        if is_write && !window.pipeline.is_empty() {
+            window.deferral.get_or_insert_with(Deferral::begin);
+        }
+        let prints = self.sink.format() == Format::Json || !is_silent(&parsed.command);
+        window.holds_writes |= !is_write || prints && !self.has_printed;
+        self.has_printed |= prints;
+        let command = parsed.command.clone();
+        if let Some(request) = single::request(&command, self.context.chroot()) {
+            window.pipeline.push(Queued { line_number, parsed }, &request);
+        }
+        self.context.remember(line);
+        Ok(Flow::Go)
+    }
+
+    /// Returns whether results are outstanding.
+    pub(super) const fn is_behind(&self) -> bool {
+        self.window.is_some()
+    }
+
+    /// Prints all outstanding results.
+    ///
+    /// # Errors
+    /// If the script must stop.
+    pub(super) fn catch_up(&mut self) -> Result<(), ShellError> {
+        while self.is_behind() {
+            self.finish_oldest()?;
+        }
+        Ok(())
+    }
+
+    /// Ends the session, and returns the script's exit code.
+    pub(super) fn leave(mut self) -> ExitCode {
+        zk_cli::leave(&mut self.context, self.sink.format());
+        ExitCode::from(match self.sink.format() {
+            Format::ZkCli => self.last_code,
+            Format::Text | Format::Json => self.has_failed.into(),
+        })
+    }
+
+    /// Returns a command that may be sent ahead. With a watch, events would appear at other places among the results.
+    fn parse_if_simple(&self, line: &[u8]) -> Option<Parsed> {
+        let (format, client) = (self.sink.format(), self.context.client().ok()?);
+        if format == Format::ZkCli || line.len() > LINE_BYTES_MAX || client.has_watches() {
+            return None;
+        }
+        let parsed = Command::read(&words::split(line).ok()?, format.surplus()).ok()??;
+        let sets_watch = matches!(
+            parsed.command,
+            Command::Get { watch: true, .. } | Command::Ls { watch: true, .. } | Command::Stat { watch: true, .. }
+        );
+        let is_simple = !sets_watch && single::request(&parsed.command, self.context.chroot()).is_some();
+        is_simple.then_some(parsed)
+    }
+
+    fn finish_oldest(&mut self) -> Result<(), ShellError> {
+        let Some(Window { pipeline, .. }) = &mut self.window else {
+            return Ok(());
+        };
+        if interrupt::is_pending() {
+            pipeline.withdraw();
+        }
+        if let Some((Queued { line_number, parsed }, reply)) = pipeline.pop() {
+            let is_write = single::is_write(&parsed.command);
+            let reply = match reply {
+                Err(ClientError::NotConnected(_)) => None,
+                Err(ClientError::ConnectionLost(loss)) if loss.may_pass() && !is_write => None,
+                reply => Some(reply),
+            };
+            if is_write && matches!(&reply, Some(Err(error)) if error.is_in_doubt()) {
+                note(format!("line {line_number} may or may not have taken effect"));
+            }
+            if reply.is_some() || !interrupt::is_pending() {
+                let result = self.context.run_parsed(parsed, reply, &mut self.sink);
+                self.account(result).inspect_err(|_| self.abandon())?;
+            }
+        }
+        if self.window.take_if(|window| window.pipeline.is_empty()).is_some() && interrupt::is_pending() {
+            self.context.close();
+            return Err(ShellError::Interrupted);
+        }
+        Ok(())
+    }
+
+    /// Names the writes that were on their way when the output failed.
+    fn abandon(&mut self) {
+        let Some(Window { mut pipeline, .. }) = self.window.take() else {
+            return;
+        };
+        pipeline.withdraw();
+        while let Some((Queued { line_number, parsed }, reply)) = pipeline.pop() {
+            match reply {
+                _ if !single::is_write(&parsed.command) => {}
+                Ok(_) => note(format!("line {line_number} has taken effect too")),
+                Err(error) if error.is_in_doubt() => note(format!("line {line_number} may have taken effect too")),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Reports a failed command, unless the script must stop because of it.
+    fn account(&mut self, result: Result<Flow, ShellError>) -> Result<Flow, ShellError> {
+        match result {
+            Ok(Flow::Quit) => return Ok(Flow::Quit),
+            Ok(Flow::Go) => self.last_code = 0,
+            // Like zkCli, run the remaining commands even if the reader has closed the pipe, as in `zkCli.sh <
+            // commands.txt | head`. A script that stopped there would be half done, with exit code 0.
+            Err(error) if error.is_broken_pipe() => self.last_code = 0,
+            Err(error @ (ShellError::Output(_) | ShellError::Interrupted)) => return Err(error),
+            Err(error) => {
+                self.last_code = zk_cli::exit_code(&error, self.sink.format());
+                self.has_failed = true;
+                report(&error, self.sink.format());
+            }
+        }
+        Ok(Flow::Go)
+    }
+}
+
+/// Returns whether a command prints no text when it succeeds.
+const fn is_silent(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Delete { .. } | Command::Set { stat: false, .. } | Command::SetAcl { stat: false, .. }
+    )
+}
