@@ -8,7 +8,7 @@ use zebu_proto::client::{MultiOp, Request, response};
 use zebu_proto::{ErrorCode, Stat, Zxid};
 
 use super::guard::{Fate, Guard, Original, Stop};
-use super::{Reads, SubtreeError, Walk, sequence, txn};
+use super::{Reads, Scope, SubtreeError, Walk, sequence, txn};
 use crate::client::bulk::TxnFailure;
 use crate::{Client, ClientError};
 
@@ -34,15 +34,15 @@ pub enum Extent {
 pub fn remove(
     client: &Client,
     root: &str,
-    extent: Extent,
+    scope: impl Into<Scope>,
     version: i32,
     check: &mut dyn FnMut(&str) -> Result<(), SubtreeError>,
     deleted: &mut u64,
 ) -> Result<(), SubtreeError> {
-    let (mut attempts, mut created) = (0, None);
+    let (mut attempts, mut created, mut scope) = (0, None, scope.into());
     loop {
         attempts += 1;
-        match remove_once(client, root, extent, version, check, &mut created, deleted) {
+        match remove_once(client, root, &mut scope, version, check, &mut created, deleted) {
             Err(SubtreeError::Read(_, ClientError::Refused(ErrorCode::NoNode))) if attempts > 1 => return Ok(()),
             Err(SubtreeError::Write(path, error))
                 if attempts < ATTEMPTS_MAX
@@ -100,7 +100,7 @@ pub fn remove_at_once(client: &Client, root: &str, version: i32, nodes_max: u32)
 fn remove_once(
     client: &Client,
     root: &str,
-    extent: Extent,
+    scope: &mut Scope,
     version: i32,
     check: &mut dyn FnMut(&str) -> Result<(), SubtreeError>,
     created: &mut Option<Zxid>,
@@ -115,12 +115,13 @@ fn remove_once(
         if entry.depth == 0 && *created.get_or_insert(stat.czxid) != stat.czxid {
             return Ok(());
         }
+        scope.admit(&entry.path, &stat)?;
         check(&entry.path)?;
         rest.push_front((entry.path, stat.czxid));
     }
-    if extent == Extent::Below {
+    if scope.extent == Extent::Below {
         rest.pop_back();
-    } else {
+    } else if scope.takes_new() {
         // This comes after the walk, because the server would also delete nodes that the client may not read.
         let at_once = remove_at_once(client, root, version, u32::try_from(rest.len()).unwrap_or(u32::MAX));
         if let Some(nodes) = at_once.map_err(|error| SubtreeError::Write(root.to_owned(), error))? {
@@ -132,10 +133,10 @@ fn remove_once(
     while !rest.is_empty() {
         let sizes = rest.iter().take(count_max).map(|(path, _)| txn::bytes(path, None, &[]));
         let count = txn::fitting(sizes, txn::BYTES_MAX);
-        let (path, (last, last_created)) = (root.into(), &rest[count - 1]);
-        let deletes = rest.iter().take(count).map(|(path, _)| txn::delete(path, -1));
-        let ops = iter::once(MultiOp::Check { path, version }).chain(deletes);
-        match commit(client, ops.collect(), last, Some(*last_created)) {
+        let (path, znodes) = (root.into(), &rest.make_contiguous()[..count]);
+        let (last, last_created) = &znodes[count - 1];
+        let send = |ops: Vec<MultiOp<'_>>| commit(client, ops, last, Some(*last_created));
+        match scope.delete(client, &MultiOp::Check { path, version }, znodes, &send)? {
             Ok(()) => {
                 *deleted += count as u64;
                 rest.drain(..count);

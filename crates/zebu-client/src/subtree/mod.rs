@@ -18,6 +18,7 @@ mod protect;
 mod reading;
 mod relocate;
 mod rise;
+mod scope;
 mod sequence;
 pub mod steady;
 mod walk;
@@ -35,6 +36,7 @@ pub use protect::{AclFate, AclWrites};
 pub use reading::{Changes, Reading};
 pub use relocate::{Moved, relocate};
 pub use rise::{Number, Numbers, Rise, Way};
+pub use scope::{Scope, remove_original};
 pub use sequence::{is_sequential, sequence_number};
 pub use walk::{Entry, Reads, Walk};
 
@@ -184,6 +186,9 @@ pub enum SubtreeError {
     /// Another client has interfered with a move.
     #[error("another client has changed {0}, so it was not moved")]
     Changed(String),
+    /// A delete has met a znode that is outside of its [`Scope`].
+    #[error("another client has created {0} meanwhile")]
+    New(String),
     /// The caller has stopped the work.
     #[error("the command was stopped")]
     Stopped,
