@@ -11,6 +11,8 @@ from pathlib import Path
 
 ANSWER_SECONDS = 20
 ATTEMPTS = 3
+# The time between the two clicks of a double click.
+DOUBLE_CLICK_MS = 200
 FLAGS = [
     "--headless=new",
     "--remote-debugging-pipe",
@@ -181,6 +183,12 @@ class Browser(Driver):
 
         middle = "((box) => box.width && [box.x + box.width / 2, box.y + box.height / 2])(found.getBoundingClientRect())"
         self.activate(f"{selector} can be clicked", f"document.querySelector({json.dumps(selector)})", middle, click_at)
+
+    def double_click(self, x, y):
+        for count in (1, 2):
+            for kind in ["mousePressed", "mouseReleased"]:
+                self.send("Input.dispatchMouseEvent", type=kind, x=x, y=y, button="left", clickCount=count)
+            time.sleep(DOUBLE_CLICK_MS / 1000)
 
     def downloads(self):
         """Returns the folder in which the following downloads are saved."""

@@ -1,6 +1,6 @@
 """Uses the console as people do, in a headless Chromium or Firefox.
 
-Arguments: `timed` for the check that measures a time, `untimed` for the others, `looks` for those of daily.py in every
+Arguments: `timed` for the check that measures a time, `untimed` for the others, `looks` for those of daily.py and truth.py in every
 look, or `firefox` for them in that browser; the accessibility checker axe.min.js; and
 for each member of an ensemble its server id, the id of its process and the ports of its admin server and for clients, as
 ID:PROCESS:PORT:PORT. The superuser is super:secret. The node /many has 10,000 children, and /near has 900 kB.
@@ -24,6 +24,7 @@ import urllib.request
 
 import daily
 import editing
+import truth
 from browser import Browser, Failure
 from marionette import Firefox
 
@@ -307,15 +308,6 @@ def shows_a_new_leader(browser, server, others):
     browser.wait("a banner has the remedy", f"{remedy}.test(document.querySelector('#notice:not([hidden])').textContent)")
 
 
-def reports_a_lost_connection(browser, server, _others):
-    os.kill(server.process, signal.SIGSTOP)
-    try:
-        browser.wait("the page reports the silence", "document.querySelector('#notice:not([hidden])').textContent.startsWith('No answer')")
-    finally:
-        os.kill(server.process, signal.SIGCONT)
-    browser.wait("the page is connected again", "!document.querySelector('#notice').textContent.startsWith('No answer')")
-
-
 def report(browser, name, run, *arguments):
     begin = time.monotonic()
     try:
@@ -346,7 +338,7 @@ def main():
         with Firefox() as browser:
             browser.open(server.page)
             looks = {name: LOOKS[name] for name in ("light", "phone")}
-            perform(editing.Visit(browser, server, others, looks, lambda _browser: None), daily.CHECKS)
+            perform(editing.Visit(browser, server, others, looks, lambda _browser: None), daily.CHECKS + truth.NIGHTLY_CHECKS)
         return
     checks = [
         shows_the_members,
@@ -377,7 +369,7 @@ def main():
             check("shows a new leader", shows_a_new_leader, server, others)
             return
         if sys.argv[1] == "looks":
-            perform(editing.Visit(browser, server, others, LOOKS, check_accessibility), daily.CHECKS)
+            perform(editing.Visit(browser, server, others, LOOKS, check_accessibility), daily.CHECKS + truth.NIGHTLY_CHECKS)
             return
         for run in checks:
             check(run.__name__.replace("_", " "), run, server, others)
@@ -386,11 +378,10 @@ def main():
         check("login is accessible", login_is_accessible, server, others)
         perform(editing.Visit(browser, server, others, LOOKS, check_accessibility), editing.CHECKS)
         # The nightly run has the other looks.
-        perform(editing.Visit(browser, server, others, {"light": LOOKS["light"]}, check_accessibility), daily.CHECKS)
+        perform(editing.Visit(browser, server, others, {"light": LOOKS["light"]}, check_accessibility), daily.CHECKS + truth.CHECKS)
         check("shows child watches", shows_child_watches, server, others)
         kill_leader(server, others)
-        for run in [editing.history_outlasts_an_election, reports_a_lost_connection]:
-            check(run.__name__.replace("_", " "), run, server, others)
+        check("history outlasts an election", editing.history_outlasts_an_election, server, others)
 
 
 if __name__ == "__main__":

@@ -5,17 +5,22 @@ import socket
 import struct
 import threading
 
-CREATE, DELETE, GET_DATA, SET_DATA, SYNC, PING, CLOSE, ADD_WATCH = 1, 2, 4, 5, 9, 11, -11, 106
+CREATE, DELETE, GET_DATA, SET_DATA, SET_ACL, SYNC, PING, CLOSE, AUTH, ADD_WATCH = 1, 2, 4, 5, 7, 9, 11, -11, 100, 106
 EPHEMERAL_SEQUENTIAL = 3
-EVENT_XID, PING_XID = -1, -2
+EVENT_XID, PING_XID, AUTH_XID = -1, -2, -4
+OPEN = (31, "world", "anyone")
 
 
 def buffer(value: bytes) -> bytes:
     return struct.pack(">i", len(value)) + value
 
 
+def acl_of(entry: tuple[int, str, str]) -> bytes:
+    return struct.pack(">ii", 1, entry[0]) + buffer(entry[1].encode()) + buffer(entry[2].encode())
+
+
 class Client:
-    def __init__(self, port: int, timeout_ms: int = 10_000) -> None:
+    def __init__(self, port: int, timeout_ms: int = 10_000, login: str | None = None) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port))
         self.input = self.socket.makefile("rb")
         self.socket.sendall(buffer(struct.pack(">iqiq", 0, 0, timeout_ms, 0) + buffer(bytes(16))))
@@ -25,6 +30,9 @@ class Client:
         self.replies: queue.Queue[bytes] = queue.Queue()
         self.ended = threading.Event()
         self.sending = threading.Lock()
+        if login:
+            self.send(AUTH_XID, AUTH, struct.pack(">i", 0) + buffer(b"digest") + buffer(login.encode()))
+            self.frame()
         for work in (self.receive, self.ping):
             threading.Thread(target=work, daemon=True).start()
 
@@ -64,9 +72,11 @@ class Client:
             raise OSError(f"operation {op} on {path} has failed with {error}")
         return reply[16:]
 
-    def create(self, path: str, data: bytes = b"", flags: int = 0, acl: tuple[int, str, str] = (31, "world", "anyone")) -> str:
-        entries = struct.pack(">ii", 1, acl[0]) + buffer(acl[1].encode()) + buffer(acl[2].encode())
-        return self.call(CREATE, path, buffer(data) + entries + struct.pack(">i", flags))[4:].decode()
+    def create(self, path: str, data: bytes = b"", flags: int = 0, acl: tuple[int, str, str] = OPEN) -> str:
+        return self.call(CREATE, path, buffer(data) + acl_of(acl) + struct.pack(">i", flags))[4:].decode()
+
+    def set_acl(self, path: str, acl: tuple[int, str, str]) -> None:
+        self.call(SET_ACL, path, acl_of(acl) + struct.pack(">i", -1))
 
     def set(self, path: str, data: bytes) -> None:
         self.call(SET_DATA, path, buffer(data) + struct.pack(">i", -1))

@@ -39,11 +39,17 @@ def toggle(visit, selector):
     visit.browser.press(" ")
 
 
+def in_script(content):
+    """Returns an expression for bytes. A number stands for so many letters."""
+    if isinstance(content, int):
+        return f"new Uint8Array({content}).fill(120)"
+    return f"Uint8Array.from(atob('{base64.b64encode(content).decode()}'), (letter) => letter.charCodeAt(0))"
+
+
 def attach(visit, name, content):
-    raw = f"Uint8Array.from(atob('{base64.b64encode(content).decode()}'), (letter) => letter.charCodeAt(0))"
     visit.sees("dialog", "ile")
     visit.browser.run(f"""((field, list) => {{
-        list.items.add(new File([{raw}], {json.dumps(name)}));
+        list.items.add(new File([{in_script(content)}], {json.dumps(name)}));
         field.files = list.files;
         ['input', 'change'].forEach((name) => field.dispatchEvent(new Event(name, {{ bubbles: true }})));
     }})(document.querySelector('dialog [type=file]'), new DataTransfer())""")
@@ -51,11 +57,11 @@ def attach(visit, name, content):
 
 def attach_folder(visit, files):
     """Marionette cannot choose a folder, so the files get their paths here."""
-    encoded = json.dumps({path: base64.b64encode(content).decode() for path, content in files.items()})
+    encoded = ", ".join(f"[{json.dumps(path)}, {in_script(content)}]" for path, content in files.items())
     visit.sees("dialog", "folder")
     visit.browser.run(f"""((field) => {{
-        const value = Object.entries({encoded}).map(([path, text]) => Object.defineProperty(
-            new File([Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0))], path.split('/').at(-1)),
+        const value = [{encoded}].map(([path, raw]) => Object.defineProperty(
+            new File([raw], path.split('/').at(-1)),
             'webkitRelativePath', {{ value: path }}));
         Object.defineProperty(field, 'files', {{ value, configurable: true }});
         ['input', 'change'].forEach((name) => field.dispatchEvent(new Event(name, {{ bubbles: true }})));

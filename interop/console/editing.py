@@ -40,12 +40,12 @@ def same(found, expected, what):
 class Visit:
     """A visitor of one member, and a client of another."""
 
-    def __init__(self, browser, server, others, looks, check_accessibility):
+    def __init__(self, browser, server, others, looks, check_accessibility, login=None):
         self.browser, self.server, self.looks, self.check_accessibility = browser, server, looks, check_accessibility
         self.others, self.port = others, others[0].client_port
-        self.client = Client(self.port)
+        self.client = Client(self.port, login=login)
         self.client.watch_everything()
-        self.neighbour = Client(server.client_port, 30_000)
+        self.neighbour = Client(server.client_port, 30_000, login)
 
     def __enter__(self):
         return self
@@ -328,6 +328,7 @@ def acl_is_changed_after_a_warning_and_history_is_closed(visit):
     visit.log_in("alice", "secret")
     visit.sees("#account", "alice")
     same(visit.texts(".versions tbody tr, .editor"), [], "the superuser's values after the logout")
+    visit.open("/orders/settings")
     visit.press("Show history")
     visit.sees(".versions .detail", "only the superuser sees them")
     visit.press("Edit access")

@@ -9,7 +9,7 @@ import tempfile
 import time
 from pathlib import Path
 
-from browser import Driver, Failure
+from browser import DOUBLE_CLICK_MS, Driver, Failure
 
 START_SECONDS = 120
 KEYS = {"Backspace": "\ue003", "Tab": "\ue004", "Enter": "\ue006", "Escape": "\ue00c"}
@@ -94,6 +94,11 @@ class Firefox(Driver):
     def press(self, key: str) -> None:
         strokes = [{"type": kind, "value": KEYS.get(key, key)} for kind in ("keyDown", "keyUp")]
         self.send("PerformActions", actions=[{"type": "key", "id": "keyboard", "actions": strokes}])
+
+    def double_click(self, x: int, y: int) -> None:
+        click = [{"type": "pointerDown", "button": 0}, {"type": "pointerUp", "button": 0}]
+        steps = [{"type": "pointerMove", "x": x, "y": y}, *click, {"type": "pause", "duration": DOUBLE_CLICK_MS}, *click]
+        self.send("PerformActions", actions=[{"type": "pointer", "id": "mouse", "actions": steps}])
 
     def type(self, text: str) -> None:
         self.run(f"document.execCommand('insertText', false, {json.dumps(text)})")

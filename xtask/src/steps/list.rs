@@ -917,7 +917,7 @@ pub const STEPS: &[Step] = &[
     },
     Step {
         name: "console-proxies",
-        what: "a known user edits a znode in Chromium and Firefox, directly and behind nginx",
+        what: "known users work in Chromium and Firefox: directly, behind nginx, and while users and the leader change",
         tier: Nightly(Part::Clients),
         seconds: 21,
         needs: &[

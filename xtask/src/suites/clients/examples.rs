@@ -18,7 +18,7 @@ use crate::harness::launch::Suite;
 use crate::harness::surroundings::{Site, Surroundings};
 
 /// The Python code for ruff, except that of `interop/recipes`, which checks itself together with the pages.
-const LINTED: &str = "interop/common interop/kernel interop/lock interop/restore interop/clickhouse interop/passwords interop/console/editing.py interop/console/client.py interop/console/daily.py interop/console/marionette.py interop/drivers/kazoo interop/kazoo/locked_down.py dist/book";
+const LINTED: &str = "interop/common interop/kernel interop/lock interop/restore interop/clickhouse interop/passwords interop/console/editing.py interop/console/client.py interop/console/daily.py interop/console/truth.py interop/console/marionette.py interop/drivers/kazoo interop/kazoo/locked_down.py dist/book";
 
 /// Runs all checks, as a step of `cargo xtask test`.
 ///

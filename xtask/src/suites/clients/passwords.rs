@@ -54,12 +54,12 @@ pub fn clients(context: &Context) -> Result<Tally> {
     )
 }
 
-/// Tests the console in Chromium and Firefox, directly and behind nginx.
+/// Tests the console in Chromium and Firefox, directly and behind nginx, and while users and the leader change.
 ///
 /// # Errors
 /// When a program cannot be started.
 pub fn browsers(context: &Context) -> Result<Tally> {
-    run(context, pytest(context)?.arg("test_browsers.py"))
+    run(context, pytest(context)?.args(["test_browsers.py", "test_console.py"]))
 }
 
 fn pytest(context: &Context) -> Result<Command> {

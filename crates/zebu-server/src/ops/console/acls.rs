@@ -1,5 +1,7 @@
 //! Shows and sets ACLs.
 
+use std::net::SocketAddr;
+use std::slice;
 use std::sync::Arc;
 
 use serde::Deserialize;
@@ -15,7 +17,10 @@ use super::changes::Expected;
 use super::own_client::OwnClient;
 use super::refusal::sentence;
 use super::{Answer, Console, Refusal, body, nodes};
+use crate::connection::users::name_in;
+use crate::state::logins::{self, Failed};
 use crate::state::shared::Shared;
+use crate::telemetry::slow::shortened;
 
 const PERMISSIONS: [(Perms, &str); 5] = [
     (Perms::READ, "read"),
@@ -60,7 +65,7 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
         true => console.large_acl.clone().acquire_owned().await.ok(),
         false => None,
     };
-    let acl = parse(shared, text.bytes())?;
+    let acl = parse(shared, caller.peer, text.bytes())?;
     drop(text);
     let loses = lost(nodes::serving(shared)?.tree(), &caller, &path, &acl)?;
     let outcome = json!({ "path": path, "loses": loses });
@@ -77,7 +82,7 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
     own.change(shared, console, make).await
 }
 
-pub(super) fn parse(shared: &Shared, body: &[u8]) -> Result<Vec<Acl>, Refusal> {
+pub(super) fn parse(shared: &Shared, peer: SocketAddr, body: &[u8]) -> Result<Vec<Acl>, Refusal> {
     let grants: Vec<Grant> = serde_json::from_slice(body)
         .map_err(|error| Refusal::bad_parameter(format!("This is not a list of ACL entries: {error}.")))?;
     let entry = |(number, grant): (usize, Grant)| {
@@ -87,7 +92,17 @@ pub(super) fn parse(shared: &Shared, body: &[u8]) -> Result<Vec<Acl>, Refusal> {
                 let text = "A password needs the scheme digest, and a user's name without a colon.";
                 return Err(Refusal::bad_parameter(text));
             }
-            Some(password) => auth::digest(shared.clients.auth.algorithm, &format!("{}:{password}", grant.id)),
+            Some(password) => {
+                let login = format!("{}:{password}", grant.id);
+                // The answer tells whether a password is right, so a wrong one counts as a failed login.
+                if logins::log_in(shared, login.as_bytes(), peer) == Err(Failed::WrongPassword) {
+                    return Err(Refusal::bad_parameter(format!(
+                        "Entry {number}: the known user {} has another password, and would be locked out.",
+                        grant.id
+                    )));
+                }
+                auth::digest(shared.clients.auth.algorithm, &login)
+            }
         };
         let entry = acl::parse_entry(&format!("{}:{id}:{}", grant.scheme, grant.perms), number);
         entry.map_err(|error| Refusal::bad_parameter(sentence(error)))
@@ -116,9 +131,48 @@ pub(super) fn stored(tree: &Tree, caller: &Caller, acl: &[Acl]) -> Result<AclLis
     // The write is made with the login alone, so `auth` does not stand for a certificate.
     let is_of_login = |id: &&Id| id.scheme == access::DIGEST || id.scheme == access::KNOWN_USER;
     let logins = Vec::from_iter(caller.ids.iter().filter(is_of_login).cloned());
-    let (requested, mut room) = (
-        RequestedAcl::List(AclList::new(acl.to_vec())),
-        tree.settings().record_bytes_max(),
-    );
-    Ok(access::fixup(&requested, &logins, tree.settings(), &mut room)?)
+    let fixup = |entries: &[Acl]| {
+        let (requested, mut room) = (
+            RequestedAcl::List(AclList::new(entries.to_vec())),
+            tree.settings().record_bytes_max(),
+        );
+        access::fixup(&requested, &logins, tree.settings(), &mut room)
+    };
+    fixup(acl).map_err(|code| {
+        let is_invalid = |(_, entry): &(usize, &Acl)| fixup(slice::from_ref(entry)) == Err(ErrorCode::InvalidAcl);
+        let text = match (1..).zip(acl).find(is_invalid) {
+            Some((number, entry)) => format!("Entry {number}: {}.", flaw(tree, &entry.id)),
+            None if acl.is_empty() => "An ACL needs at least one entry.".to_owned(),
+            None => return code.into(),
+        };
+        Refusal {
+            text: text.into(),
+            ..code.into()
+        }
+    })
+}
+
+/// Says why the server does not accept an entry with this id.
+fn flaw(tree: &Tree, Id { scheme, id }: &Id) -> String {
+    let expected = match scheme.as_str() {
+        "auth" => return "an entry for yourself needs a login".to_owned(),
+        "world" => "anyone, the only id of the scheme world",
+        access::IP => "an address such as 10.0.0.7, or a network such as 10.0.0.0/8",
+        _ if !tree.settings().has_scheme(scheme) => {
+            return format!(
+                "the scheme {} is not turned on in this server (authProvider)",
+                shortened(scheme)
+            );
+        }
+        // The rest of the id may be a password.
+        access::DIGEST => {
+            return format!(
+                "the user {} needs a password, or one colon and a hash",
+                shortened(name_in(id))
+            );
+        }
+        access::SASL => "the name of a user, such as alice or alice@EXAMPLE.ORG",
+        _ => "the subject of a certificate, such as CN=alice",
+    };
+    format!("“{}” is not {expected}", shortened(id))
 }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use serde_json::json;
-use zebu_client::subtree::ancestors;
 use zebu_client::subtree::cautions::first_few;
+use zebu_client::subtree::import::TOO_DEEP;
+use zebu_client::subtree::{self, ancestors};
 use zebu_client::{Client, ClientError};
-use zebu_http::{Method, Request};
+use zebu_http::{BodyError, Method, Request};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, Perms, Zxid, path};
 use zebu_tree::Tree;
 
+use super::body::Missed;
 use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::{Answer, Console, Refusal, body, nodes};
@@ -22,7 +24,14 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Call
     let change = Change::parse(&request, &path)?;
     // The check comes before the session, whose start is a write too.
     change.check_trust(nodes::serving(shared)?.tree(), &caller, &path)?;
-    let data = body::receive(shared, &mut request, shared.clients.frame_bytes_max).await?;
+    let data = match body::receive(shared, &mut request, shared.clients.frame_bytes_max).await {
+        Err(Missed::Body(BodyError::TooLong(bytes_max))) => {
+            return Err(Refusal::bad_parameter(format!(
+                "The value is too large: the server's jute.maxbuffer allows {bytes_max} bytes. Nothing was changed."
+            )));
+        }
+        arrived => arrived?,
+    };
     let is_null = nodes::switch(&request, "null")?;
     let make = move |shared: &Shared, caller: &Caller, client: &Client| {
         // The body may have taken long to arrive.
@@ -31,7 +40,7 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Call
         match change {
             Change::Create(creation) => return creation.make(shared, caller, client, &path, data),
             Change::SetData(expected) => _ = client.set_data(&path, data, expected.version(shared, &path)?)?,
-            Change::Delete(expected) => client.delete(&path, expected.version(shared, &path)?)?,
+            Change::Delete(expected) => expected.delete(shared, client, &path)?,
         }
         Ok(json!({ "path": path }))
     };
@@ -65,6 +74,20 @@ impl Expected {
             false => Err(ErrorCode::BadVersion.into()),
         }
     }
+
+    fn delete(self, shared: &Shared, client: &Client, path: &str) -> Result<(), Refusal> {
+        let version = self.version(shared, path)?;
+        let deleted = match self.czxid {
+            Some(czxid) => subtree::remove_original(client, path, version, czxid),
+            None => client.delete(path, version),
+        };
+        deleted.map_err(|error| match error {
+            ClientError::Refused(ErrorCode::BadArguments) => {
+                Refusal::bad_parameter(format!("The servers need {path}, so nobody can delete it."))
+            }
+            error => error.into(),
+        })
+    }
 }
 
 /// A change to the node at the requested path.
@@ -85,12 +108,10 @@ impl Change {
         // Validate a sequential node's path with a digit appended, because the server will append a number. For
         // example, `/a/` is valid for a sequential node.
         let is_sequential = matches!(&change, Self::Create(new) if new.mode == CreateMode::PersistentSequential);
-        let is_valid = path::is_valid(path) || is_sequential && path::is_valid(&format!("{path}1"));
-        match is_valid && !(matches!(change, Self::Create(_)) && zebu_tree::is_too_deep(path)) {
-            true => Ok(change),
-            false => Err(Refusal::bad_parameter(
-                "This is not a valid path. A name cannot be empty, `.` or `..`, or have control characters.",
-            )),
+        nodes::check_path(&format!("{path}{}", if is_sequential { "1" } else { "" }))?;
+        match matches!(change, Self::Create(_)) && zebu_tree::is_too_deep(path) {
+            true => Err(Refusal::bad_parameter(format!("This path {TOO_DEEP}."))),
+            false => Ok(change),
         }
     }
 

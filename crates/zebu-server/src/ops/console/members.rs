@@ -73,7 +73,12 @@ enum Unknown {
 
 impl Members {
     fn is_java(&self, sid: Sid) -> bool {
-        matches!(self.0.lock().known.get(&sid), Some(Ok(Some(served))) if served.product == Product::Java)
+        self.0.lock().known.get(&sid).is_some_and(runs_java)
+    }
+
+    /// Returns whether a member's last answer was that of Java ZooKeeper.
+    pub(super) fn has_java(&self) -> bool {
+        self.0.lock().known.values().any(runs_java)
     }
 
     /// Returns the member that claims to be the leader.
@@ -82,6 +87,10 @@ impl Members {
         let mut known = state.known.iter();
         known.find(|(_, known)| leads(known)).map(|(sid, _)| *sid)
     }
+}
+
+fn runs_java(known: &Answer) -> bool {
+    matches!(known, Ok(Some(served)) if served.product == Product::Java)
 }
 
 fn leads(known: &Answer) -> bool {

@@ -29,7 +29,7 @@
 //! | `DELETE session` | ends a session | [`sessions`] |
 //!
 //! Nodes are changed through a client connection ([`own_client`]), so all the usual client rules apply. Imports,
-//! copies and moves share [`plans`], and their previews [`acl_changes`].
+//! copies and moves share [`plans`], and their previews [`acl_changes`]. Deletes and moves share [`previewed`].
 
 use std::sync::{Arc, OnceLock};
 
@@ -57,6 +57,7 @@ mod nodes;
 mod own_client;
 mod place;
 mod plans;
+mod previewed;
 mod refusal;
 mod search;
 mod sessions;

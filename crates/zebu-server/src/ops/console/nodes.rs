@@ -119,10 +119,27 @@ pub(super) fn kind_of(owner: Owner) -> (Option<&'static str>, Option<String>, Op
 /// Returns the `path` parameter if it is a valid path.
 pub(super) fn path_of(request: &Request) -> Result<&str, Refusal> {
     let path = request.parameter("path").unwrap_or_default();
-    match path::is_valid(path) {
-        true => Ok(path),
-        false => Err(Refusal::bad_parameter("This is not a valid path.")),
+    check_path(path).map(|()| path)
+}
+
+/// Refuses an invalid path with the rule that it breaks.
+pub(super) fn check_path(path: &str) -> Result<(), Refusal> {
+    if path::is_valid(path) {
+        return Ok(());
     }
+    let rule = match path.chars().find(|letter| !path::is_valid(&format!("/a{letter}a"))) {
+        Some(letter @ '\u{10000}'..) => format!(
+            "ZooKeeper allows no emoji or other character above U+FFFF in a name, and “{letter}” is U+{:X}.",
+            u32::from(letter)
+        ),
+        Some(letter) => format!(
+            "ZooKeeper does not allow the character U+{:04X} in a name.",
+            u32::from(letter)
+        ),
+        None if !path.starts_with('/') => "A path begins with a slash.".to_owned(),
+        None => "A name cannot be empty, “.” or “..”.".to_owned(),
+    };
+    Err(Refusal::bad_parameter("This is not a valid path.").and(rule))
 }
 
 /// Returns a numeric parameter.

@@ -10,6 +10,7 @@ use zebu_client::{ClientError, Loss};
 use zebu_http::{BodyError, StatusCode};
 use zebu_proto::ErrorCode;
 
+use super::previewed;
 use crate::state::gate::Closed;
 
 /// Why the console refused to return a document or make a change.
@@ -47,6 +48,11 @@ impl Refusal {
 
     pub(super) fn forbidden(text: impl Into<Cow<'static, str>>) -> Self {
         Self::new(StatusCode::FORBIDDEN, "NoAuth", text)
+    }
+
+    /// The page answers this code with a new preview.
+    pub(super) fn outdated(text: String) -> Self {
+        Self::new(StatusCode::CONFLICT, "Outdated", text)
     }
 
     pub(super) fn too_large(text: String) -> Self {
@@ -139,6 +145,7 @@ impl From<SubtreeError> for Refusal {
                 }
                 .and(advice);
             }
+            SubtreeError::New(path) => return previewed::stopped_by(path),
             SubtreeError::Ephemeral(_) => ErrorCode::NoChildrenForEphemerals.into(),
             SubtreeError::Session(cause) | SubtreeError::Read(_, cause) | SubtreeError::Write(_, cause) => cause.into(),
             SubtreeError::Expires(_) => ErrorCode::NodeExists.into(),
@@ -197,7 +204,7 @@ impl From<ErrorCode> for Refusal {
             ),
             ErrorCode::InvalidAcl => (
                 StatusCode::BAD_REQUEST,
-                "The ACL is empty, or the server does not know a scheme or an id in it. An entry for yourself needs a login.",
+                "The server does not know a scheme or an id in the ACL. An entry for yourself needs a login.",
             ),
             ErrorCode::NotReadOnly => (
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -56,6 +56,9 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>, request: &Req
         "isHere": place::is_here(request),
         "needsLogin": !gate::changes_without_login(&shared.config, place::is_here(request)),
         "checksPasswords": shared.config.auth.checks_passwords,
+        // Java matches no `sasl` entry to a `digest` login.
+        "namesUsers": shared.config.auth.checks_passwords && shared.config.sasl.acl_scheme && !console.members.has_java(),
+        "valueBytesMax": shared.clients.frame_bytes_max,
         "subtreeLimits": Limits::of(shared),
     })
 }

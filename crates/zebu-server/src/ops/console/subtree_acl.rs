@@ -31,7 +31,7 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
     let own = OwnClient::new(shared, console, caller)?;
     let room = Limits::of(shared).reserve(shared, console).await;
     while_holding(room, shared, move |shared| {
-        let acl = acls::parse(shared, text.bytes())?;
+        let acl = acls::parse(shared, own.caller.peer, text.bytes())?;
         drop(text);
         let survey = Survey::make(shared, &own.caller, &root, &acl)?;
         let compared = format!("{:x}", hash(&survey.replaced));

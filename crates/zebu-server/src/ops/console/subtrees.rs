@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use serde_json::json;
 use zebu_client::size::size;
-use zebu_client::subtree::{self, Changes, Extent, Node, SubtreeError, export};
+use zebu_client::subtree::{self, Changes, Extent, Node, Scope, SubtreeError, export};
 use zebu_client::{Client, ClientError};
 use zebu_http::{HeaderValue, Request, Response, StatusCode, header};
-use zebu_proto::{ErrorCode, Perms, path};
+use zebu_proto::{ErrorCode, Perms, Zxid, path};
 use zebu_tree::{NodeView, Tree, access};
 
 use super::caller::Caller;
 use super::changes::Expected;
 use super::own_client::OwnClient;
+use super::previewed::{self, Newcomers};
 use super::walk::{Limits, Walk, changes_of};
 use super::{Answer, Console, Refusal, nodes, while_holding};
 use crate::state::shared::Shared;
@@ -27,7 +28,10 @@ pub(super) async fn preview(shared: &Arc<Shared>, console: &Console, caller: Cal
     let extent = extent_of(request)?;
     let room = limits.reserve(shared, console).await;
     while_holding(room, shared, move |shared| {
-        survey(shared, &caller, &root, extent, limits)
+        let moment = previewed::moment(shared)?;
+        let mut preview = survey(shared, &caller, &root, extent, None, limits)?;
+        preview["compared"] = moment.into();
+        Ok(preview)
     })
     .await
 }
@@ -39,14 +43,23 @@ fn extent_of(request: &Request) -> Result<Extent, Refusal> {
     })
 }
 
-/// Measures a subtree, and checks that the caller may delete each of its nodes.
-fn survey(shared: &Shared, caller: &Caller, root: &str, extent: Extent, limits: Limits) -> Answer {
+/// Measures a subtree, and checks that the caller may delete each of its nodes, and that none is newer than `previewed`.
+fn survey(
+    shared: &Shared,
+    caller: &Caller,
+    root: &str,
+    extent: Extent,
+    previewed: Option<Zxid>,
+    limits: Limits,
+) -> Answer {
     if root == "/" || subtree::is_reserved(root) {
         let text = "The subtrees / and /zookeeper cannot be deleted, nor can those below /zookeeper.";
         return Err(Refusal::bad_parameter(text));
     }
     let (mut count, mut bytes, mut ephemerals, mut named) = (0, 0, 0, Vec::new());
+    let mut newcomers = Newcomers::since(previewed);
     let mut measure = |tree: &Tree, path: &str, node: &NodeView<'_>| {
+        newcomers.look_at(path, node);
         if extent == Extent::Below && path == root {
             return Ok(());
         }
@@ -68,6 +81,7 @@ fn survey(shared: &Shared, caller: &Caller, root: &str, extent: Extent, limits: 
             size(limits.bytes as u64)
         )));
     }
+    newcomers.refuse_any()?;
     Ok(json!({ "nodes": count, "bytes": bytes, "ephemerals": ephemerals, "firstEphemerals": named }))
 }
 
@@ -86,13 +100,14 @@ pub(super) fn check_delete(tree: &Tree, caller: &Caller, path: &str) -> Result<(
 }
 
 /// Handles `DELETE subtree`. Parameters: `path`, what is [`Expected`] of that node, and `onlyBelow` to keep the node itself.
+/// With `compared`, which a [`preview`] has answered, a newer node stops the delete.
 pub(super) async fn delete(shared: &Arc<Shared>, console: &Console, caller: Caller, request: &Request) -> Answer {
     let (root, expected) = (nodes::path_of(request)?.to_owned(), Expected::parse(request)?);
-    let extent = extent_of(request)?;
+    let (extent, previewed) = (extent_of(request)?, previewed::moment_of(request)?);
     let (own, limits) = (OwnClient::new(shared, console, caller)?, Limits::of(shared));
     let room = limits.reserve(shared, console).await;
     while_holding(room, shared, move |shared| {
-        survey(shared, &own.caller, &root, extent, limits)?;
+        survey(shared, &own.caller, &root, extent, previewed, limits)?;
         own.in_session(|client| {
             remove(
                 shared,
@@ -100,6 +115,7 @@ pub(super) async fn delete(shared: &Arc<Shared>, console: &Console, caller: Call
                 client,
                 &root,
                 extent,
+                previewed,
                 expected.version(shared, &root)?,
             )
         })
@@ -107,7 +123,15 @@ pub(super) async fn delete(shared: &Arc<Shared>, console: &Console, caller: Call
     .await
 }
 
-fn remove(shared: &Shared, caller: &Caller, client: &Client, root: &str, extent: Extent, version: i32) -> Answer {
+fn remove(
+    shared: &Shared,
+    caller: &Caller,
+    client: &Client,
+    root: &str,
+    extent: Extent,
+    previewed: Option<Zxid>,
+    version: i32,
+) -> Answer {
     let (mut deleted, mut found, mut obstacle) = (0, 0, None);
     let nodes_max = Limits::of(shared).deleted_nodes;
     // Other clients may have added nodes since the survey.
@@ -129,7 +153,14 @@ fn remove(shared: &Shared, caller: &Caller, client: &Client, root: &str, extent:
             }
         })
     };
-    let Err(error) = subtree::remove(client, root, extent, version, &mut check, &mut deleted) else {
+    let Err(error) = subtree::remove(
+        client,
+        root,
+        Scope::new(extent, previewed),
+        version,
+        &mut check,
+        &mut deleted,
+    ) else {
         return Ok(json!({ "path": root, "deleted": deleted }));
     };
     if matches!(&error, SubtreeError::Write(_, cause) if cause.is_in_doubt()) {

@@ -12,8 +12,10 @@ use zebu_testkit::superuser;
 use super::*;
 use crate::{Config, Server};
 
+mod confirmations;
 mod edits;
 mod previews;
+mod refusals;
 mod searches;
 mod strangers;
 mod transfers;

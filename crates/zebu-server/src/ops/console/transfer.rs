@@ -7,12 +7,13 @@ use zebu_client::Client;
 use zebu_client::subtree::cautions;
 use zebu_client::subtree::{self, Action, Change, Changes, Existing, Plan, Subtree, SubtreeError};
 use zebu_http::{Request, StatusCode};
-use zebu_proto::{Perms, path};
+use zebu_proto::{Perms, Zxid, path};
 use zebu_tree::{NodeView, Tree};
 
 use super::caller::Caller;
 use super::own_client::OwnClient;
 use super::plans::{self, Notes, Writing};
+use super::previewed::{self, Newcomers};
 use super::refusal::sentence;
 use super::walk::{Limits, Walk, changes_of};
 use super::{Answer, Console, Refusal, nodes, subtrees, while_holding};
@@ -25,7 +26,8 @@ pub(super) enum Kind {
 }
 
 /// Handles `POST copy` and `POST move`. Parameters: `path`, `to`, those of [`Writing`], and `merge` or `overwrite` if the target
-/// may exist. A move overwrites nothing. With `mixed`, other clients may change the source of a copy meanwhile.
+/// may exist. A move overwrites nothing. With `mixed`, other clients may change the source of a copy meanwhile. With
+/// `compared`, which its dry run has answered, a move stops at a newer node.
 pub(super) async fn transfer(
     shared: &Arc<Shared>,
     console: &Console,
@@ -54,15 +56,15 @@ struct Transfer {
     writing: Writing,
     needs_new_target: bool,
     changes: Changes,
+    /// See [`previewed::moment`]. `None` for a copy.
+    previewed: Option<Zxid>,
 }
 
 impl Transfer {
     fn parse(request: &Request, kind: Kind) -> Result<Self, Refusal> {
         let (from, writing) = (nodes::path_of(request)?.to_owned(), Writing::parse(request)?);
-        let to = request.parameter("to").filter(|to| path::is_valid(to));
-        let to = to
-            .ok_or_else(|| Refusal::bad_parameter("The target is not a valid path."))?
-            .to_owned();
+        let to = request.parameter("to").unwrap_or_default().to_owned();
+        nodes::check_path(&to)?;
         let is_move = kind == Kind::Move;
         if subtree::relative(&to, &from).is_some() || is_move && subtree::relative(&from, &to).is_some() {
             return Err(SubtreeError::Overlap(from, to).into());
@@ -89,14 +91,16 @@ impl Transfer {
             } else {
                 changes_of(request)?
             },
+            previewed: if is_move { previewed::moment_of(request)? } else { None },
         })
     }
 
     /// Returns the nodes of the source under their new paths.
     fn read(&self, shared: &Shared, caller: &Caller) -> Result<Subtree, Refusal> {
         let limits = Limits::of(shared);
-        let (mut nodes, mut bytes) = (Vec::new(), 0);
-        let take = |tree: &Tree, path: &str, view: &NodeView<'_>| {
+        let (mut nodes, mut bytes, mut newcomers) = (Vec::new(), 0, Newcomers::since(self.previewed));
+        let mut take = |tree: &Tree, path: &str, view: &NodeView<'_>| {
+            newcomers.look_at(path, view);
             let node = subtrees::copy_of(tree, caller, path, view)?;
             if node.is_ephemeral() && (self.kind == Kind::Move || path == self.from) {
                 return Err(SubtreeError::Ephemeral(node.path).into());
@@ -108,7 +112,7 @@ impl Transfer {
         };
         let mut walk = Walk::new(shared, caller, &self.from, limits.nodes, limits).steady(self.changes);
         while bytes <= limits.bytes
-            && let Some(node) = walk.next(take)?
+            && let Some(node) = walk.next(&mut take)?
         {
             let acl: usize = node.acl.iter().map(|entry| 32 + entry.id.id.len()).sum();
             bytes += node.path.len() + node.data.as_ref().map_or(0, Vec::len) + acl;
@@ -120,6 +124,7 @@ impl Transfer {
                 limits,
             ));
         }
+        newcomers.refuse_any()?;
         walk.confirm().map(|()| Subtree::new(nodes))
     }
 
@@ -194,16 +199,20 @@ impl Transfer {
 
     fn relocate(&self, shared: &Shared, caller: &Caller, client: &Client) -> Answer {
         if self.writing.is_dry_run {
+            let moment = previewed::moment(shared)?;
             let (subtree, warnings) = self.survey_move(shared, caller)?;
             let mut plan = Plan::new(client, subtree, Existing::Keep, &|_| {})?;
             self.review_move(client, &mut plan)?;
-            return Ok(Notes::of(shared, caller, &plan, warnings)?.describe(&self.to, &plan));
+            let mut preview = Notes::of(shared, caller, &plan, warnings)?.describe(&self.to, &plan);
+            preview["compared"] = moment.into();
+            return Ok(preview);
         }
         // The number of nodes that were read or moved since the last review. It bounds a source that grows meanwhile.
         let (handled, outcome) = (Cell::new(0), RefCell::default());
         let review = |plan: &mut Plan| {
             handled.set(0);
-            // The move has read the source itself, perhaps after other clients have changed it.
+            // The move has read the source itself, perhaps after other clients have changed it. Its guard stops at every
+            // later change, so it moves no node that this survey has not seen.
             let (_, warnings) = self.survey_move(shared, caller)?;
             self.review_move(client, plan)?;
             outcome.replace(Notes::of(shared, caller, plan, warnings)?.describe(&self.to, plan));

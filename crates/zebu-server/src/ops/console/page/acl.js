@@ -5,7 +5,7 @@ import { askInSteps, option } from "./dialogs.js";
 import { button, element, setAttribute } from "./dom.js";
 import { counted, visible } from "./format.js";
 import { describeAcls } from "./preview.js";
-import { change, currentUser } from "./server.js";
+import { change, currentUser, namesUsers } from "./server.js";
 
 export const LETTERS = { read: "r", write: "w", create: "c", delete: "d", administer: "a" };
 /** The name of each scheme, and an example of an id. */
@@ -17,6 +17,8 @@ const SCHEMES = {
   sasl: ["SASL user", "alice"],
   x509: ["Certificate", "CN=alice"],
 };
+/** A `sasl` entry names a known user, whichever way that user logs in. */
+const WITH_KNOWN_USERS = { digest: ["Other user, with a password", "alice"], sasl: ["Known user, or SASL user", "alice"] };
 
 export const who = ({ scheme, id }) => (scheme === "world" ? "Everybody" : visible(`${scheme}: ${id}`));
 
@@ -44,7 +46,7 @@ export async function askForAcl({ path, acl, stat }) {
     return entry;
   };
   const more = button("Add an entry", () => {
-    add({ scheme: "digest", id: "", permissions: ["read"] }).element.querySelector("select").focus();
+    add({ scheme: namesUsers() ? "sasl" : "digest", id: "", permissions: ["read"] }).element.querySelector("select").focus();
     list.dispatchEvent(new Event("input", { bubbles: true }));
   });
   acl.forEach(add);
@@ -72,7 +74,7 @@ export async function askForAcl({ path, acl, stat }) {
 }
 
 function fields(grant, remove) {
-  const schemes = { ...SCHEMES, ...(!Object.hasOwn(SCHEMES, grant.scheme) && { [grant.scheme]: [visible(grant.scheme), ""] }) };
+  const schemes = { ...SCHEMES, ...(namesUsers() && WITH_KNOWN_USERS), ...(!Object.hasOwn(SCHEMES, grant.scheme) && { [grant.scheme]: [visible(grant.scheme), ""] }) };
   const offered = Object.entries(schemes).filter(([name]) => name !== "auth" || currentUser() !== null);
   const scheme = element("select", { "aria-label": "Who" }, offered.map(([value, [text]]) => element("option", { value }, text)));
   const id = element("input", { class: "path", "aria-label": "Name or address", autocomplete: "off", autocapitalize: "none", spellcheck: "false" });

@@ -4,10 +4,12 @@
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
 import { clientName, figure, visible, watchesOf } from "./format.js";
 import { nodeAddress, parentPath, sessionLink } from "./links.js";
-import { read } from "./server.js";
+import { memberName, read } from "./server.js";
 
 const REFRESH_MS = 1900;
 const ROWS_MAX = 20;
+/** Estimates differ, and some requests have no path. So a smaller share of a member's load without a path gets no row. */
+const UNNAMED_SHARE_MIN = 0.1;
 const RATES = [{ title: "Reads/s", class: "count" }, { title: "Writes/s", class: "count" }];
 const PATHS = [{ title: "Path", class: "path" }, ...RATES];
 const CLIENTS = [
@@ -31,17 +33,20 @@ export class Activity {
       this.paths.section, this.clients.section);
   }
 
-  async update() {
+  async update({ server }) {
     if (Date.now() - this.read < REFRESH_MS) return;
     this.read = Date.now();
     try {
-      this.fill((await read("activity")).servers);
+      this.fill((await read("activity")).servers, server.id);
     } catch (error) {
-      if (error.status !== 0) setText(this.notes, error.message);
+      if (error.status === 0) return;
+      this.fill([], server.id);
+      setText(this.headline, "Activity");
+      setText(this.notes, error.message);
     }
   }
 
-  fill(servers) {
+  fill(servers, ownId) {
     const sum = (kind) => figure(servers.reduce((all, server) => all + (server[kind] ?? 0), 0));
     setText(this.headline, `${sum("reads")} reads and ${sum("writes")} writes a second in the ensemble`);
     const notes = servers.flatMap(({ id, error, notes }) =>
@@ -52,11 +57,21 @@ export class Activity {
       const before = paths.get(path) ?? { reads: 0, writes: 0 };
       paths.set(path, { path, reads: before.reads + reads, writes: before.writes + writes });
     }
-    this.paths.show([...paths.values()], ({ path }) => [{ key: path, make: () => [link(path)] }]);
+    const rests = servers.flatMap((server) => unnamedLoad(server, server.id === ownId));
+    this.paths.show([...paths.values(), ...rests], ({ path, text }) =>
+      [{ key: path ?? text, make: () => [path ? link(path) : element("span", { class: "elsewhere" }, text)] }]);
     const clients = servers.flatMap(({ id, clients }) => (clients ?? []).map((client) => ({ ...client, id })));
     const session = (id) => ({ key: `${id}`, make: () => (id ? [sessionLink(id)] : []) });
     this.clients.show(clients, (client) => [clientName(client), session(client.session), `${client.id ?? "this"}`, watchesOf(client)]);
   }
+}
+
+/** Returns a row for the load of a member that its paths do not account for. Without it, quieter paths would seem the busiest. */
+function unnamedLoad(server, isOwn) {
+  const [reads, writes] = ["reads", "writes"].map((kind) => Math.max(0, (server.paths ?? []).reduce((rest, path) => rest - path[kind], server[kind] ?? 0)));
+  if (!(reads + writes > UNNAMED_SHARE_MIN * (server.reads + server.writes))) return [];
+  const text = isOwn ? "Requests to this server without a path that you may see" : `Requests to ${memberName(server.id)}: open its console to see their paths`;
+  return [{ text: visible(text), reads, writes }];
 }
 
 const link = (path) => element("a", { href: nodeAddress(path.endsWith("/*") ? parentPath(path) : path) }, visible(path));

@@ -99,6 +99,8 @@ export class Branch {
   /** Reads everything again that is seen from now on. Until it arrives, the old rows stay. */
   async refresh() {
     this.asked.clear();
+    // Only a row that is drawn asks for its portion, and so for the new number of children.
+    if (this.total === 0) await this.load(0);
     await Promise.all(this.open.map(async (branch) => {
       const name = branch.path.slice(branch.path.lastIndexOf("/") + 1);
       try {

@@ -19,6 +19,9 @@ export class Children {
     this.later = [button("Next", () => this.turnTo(this.from + PORTION)), button("Last", () => this.turnTo(this.node.stat.numChildren - PORTION))];
     this.element = element("section", { class: "children", hidden: true },
       element("div", { class: "bar" }, element("h2", {}, "Children"), this.earlier, this.later), this.note, this.table.whole);
+    /** Numbers the reads, because an older answer must not replace a newer one. */
+    this.turns = 0;
+    this.shownTurn = 0;
     this.reset(null);
   }
 
@@ -36,16 +39,17 @@ export class Children {
   async update(node) {
     this.node = node;
     if (!(node?.stat.numChildren > 0)) return this.reset(this.path);
-    if (Date.now() - this.read < REFRESH_MS) return;
-    this.read = Date.now();
+    if (Date.now() - this.read < REFRESH_MS && this.asked === node.stat.pzxid) return;
+    Object.assign(this, { read: Date.now(), asked: node.stat.pzxid });
+    const turn = (this.turns += 1);
     if (this.from >= node.stat.numChildren) this.from = 0;
     const { path, from } = this;
     try {
       const list = this.listed === node.stat.pzxid ? this.list : await read("children", { path, from, count: PORTION, bySequence: true });
       const ids = [...new Set(list.children.map((child) => child.session).filter(Boolean))];
       const connections = ids.length > 0 ? await read("session", { id: ids.join() }) : null;
-      if (path !== this.path || from !== this.from || !(this.node?.stat.numChildren > 0)) return;
-      Object.assign(this, { list, listed: node.stat.pzxid });
+      if (path !== this.path || from !== this.from || turn < this.shownTurn || !(this.node?.stat.numChildren > 0)) return;
+      Object.assign(this, { list, listed: node.stat.pzxid, shownTurn: turn });
       this.fill(list, connections);
     } catch (error) {
       if (path === this.path && error.status !== 0) setText(this.note, visible(error.message));

@@ -49,7 +49,11 @@ export class Clients {
       const [list] = await Promise.all([read("clients", { count: this.shown }), this.updateWatches()]);
       this.fill(list);
     } catch (error) {
-      if (error.status !== 0) setText(this.detail, error.message);
+      if (error.status === 0) return;
+      setText(this.headline, "Clients");
+      setText(this.detail, error.message);
+      this.clients.body.replaceChildren();
+      for (const part of [this.clients.whole, this.more]) setAttribute(part, "hidden", true);
     }
   }
 

@@ -34,10 +34,10 @@ export function difference(before, after, label) {
   return element("div", { class: "difference" }, element("p", { class: "detail" }, notes.join(" ")), lines || null);
 }
 
-/** Returns a warning if the first value is valid JSON or XML and the second is not. `at` is the place of the mistake in its text. */
+/** Returns a warning if the second value is not the valid JSON or XML that it should be. `at` is the place of the mistake in its text. */
 export function syntaxWarning(...values) {
   const [before, after] = values.map(readable);
-  const found = before.isWhole && before.text !== null ? breakage(before.text, after.text ?? "\0", after.encoding) : null;
+  const found = breakage((before.isWhole && before.text) || "", after.text ?? "\0", after.encoding);
   return found && { ...found, element: element("p", { class: "warning", role: "alert" }, visibleData(found.text)) };
 }
 

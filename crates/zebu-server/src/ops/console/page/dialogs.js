@@ -1,12 +1,28 @@
 // @ts-nocheck
-// Questions to the user: the frame for all of them, the login, and the properties of a new node.
+// Questions to the user: the frame for all of them, and the properties of a new node.
 
-import { button, element, setAttribute, setText } from "./dom.js";
+import { button, element, setAttribute, setText, showProblem } from "./dom.js";
 import { visible } from "./format.js";
 import { childPath } from "./links.js";
-import { change, checksPasswords, currentUser, logIn, mustBeNamed } from "./server.js";
+import { change, currentUser, mustBeNamed } from "./server.js";
 
 let names = 0;
+
+/**
+ * Keeps the second click of a double click from answering the question that the first one has raised. Only a plain button that
+ * has had both clicks, such as “Next”, takes the second.
+ */
+export function ignoreDoubleClicks() {
+  let first = null;
+  document.addEventListener("click", (event) => {
+    const control = event.target.closest("button, label, a");
+    if (event.detail <= 1) first = control;
+    else if (control && (control !== first || control.type === "submit")) {
+      event.preventDefault();
+      event.stopPropagation();
+    }
+  }, { capture: true });
+}
 
 /** Shows a dialog with a form. `act` does the work, and may throw an error to show. Returns its result, or null if cancelled. */
 export function ask(title, fields, action, act, { style = "main", isWide = false } = {}) {
@@ -19,29 +35,41 @@ export function ask(title, fields, action, act, { style = "main", isWide = false
  */
 export function askInSteps(title, fields, action, review, act) {
   const submit = element("button", { type: "submit", class: "main" }, action);
-  const shown = element("div", { class: "review", hidden: true });
+  const shown = element("div", { class: "review", tabindex: -1, hidden: true });
   const show = (found) => {
     shown.replaceChildren(...(found?.content ?? []));
     setAttribute(shown, "hidden", found === null);
     setText(submit, found?.action ?? action);
     submit.className = found?.style ?? "main";
   };
+  const renew = async () => {
+    show(null);
+    show(await review());
+  };
   const step = async () => {
-    const found = shown.hidden ? await review() : null;
-    show(found);
-    if (found === null) return act();
-    // The button comes last and has the focus, but a long review must be read from its beginning.
-    requestAnimationFrame(() => shown.getBoundingClientRect().top < 0 && shown.scrollIntoView());
-    return undefined;
+    if (!shown.hidden) return orNewPreview(act, renew);
+    await renew();
+    return shown.hidden ? act() : undefined;
   };
   return open(title, [element("div", { class: "fields", oninput: () => show(null) }, fields), shown], submit, step, true);
+}
+
+/** Returns the result of `act`. If the server refuses it because the preview is out of date, `renew` shows another. */
+export async function orNewPreview(act, renew) {
+  try {
+    return await act();
+  } catch (error) {
+    if (error.code !== "Outdated") throw error;
+    const outlook = await renew().then(() => "The preview now shows the present state.", ({ message }) => message);
+    throw new Error(`${error.message} ${outlook}`, { cause: error });
+  }
 }
 
 /** The dialog stays open if `act` returns undefined. */
 function open(title, fields, submit, act, isWide) {
   return new Promise((resolve) => {
     let result = null;
-    const problem = element("p", { class: "problem", role: "alert", hidden: true });
+    const problem = element("p", { class: "problem", role: "alert", tabindex: -1, hidden: true });
     const progress = element("p", { class: "detail progress", role: "status" });
     const cancel = submit.textContent === "Close" ? null : button("Cancel", () => dialog.close());
     const work = async (event) => {
@@ -49,17 +77,20 @@ function open(title, fields, submit, act, isWide) {
       // Neither the form nor the dialog may change during the work, whose outcome must be seen.
       setAttribute(form, "inert", true);
       setText(progress, "Working …");
-      setAttribute(problem, "hidden", true);
+      showProblem(problem, "");
       try {
         result = (await act()) ?? null;
       } catch (error) {
-        setText(problem, visible(error.message) + (error.code === "BadVersion" ? " Cancel, and begin again." : ""));
-        setAttribute(problem, "hidden", false);
+        showProblem(problem, visible(error.message) + (error.code === "BadVersion" ? " Cancel, and begin again." : ""));
       }
       setAttribute(form, "inert", false);
       setText(progress, "");
-      if (result === null) submit.focus();
-      else dialog.close();
+      if (result !== null) return dialog.close();
+      // The focus goes to what must be read now. On the button, it would let a second Enter confirm that unread.
+      const news = problem.hidden ? form.querySelector(".review") : problem;
+      news.focus({ preventScroll: true });
+      submit.scrollIntoView({ block: "nearest" });
+      news.scrollIntoView({ block: news.offsetHeight > dialog.clientHeight ? "start" : "nearest" });
     };
     const id = `title-${(names += 1)}`;
     const form = element("form", { onsubmit: work }, element("h2", { id }, title), fields, problem,
@@ -77,7 +108,8 @@ function open(title, fields, submit, act, isWide) {
     });
     document.body.append(dialog);
     dialog.showModal();
-    if (submit.classList.contains("danger")) cancel.focus();
+    // Nor must a second Enter.
+    if (submit.classList.contains("danger") || document.activeElement === submit) cancel?.focus();
   });
 }
 
@@ -97,22 +129,6 @@ function choice(label, options) {
   return { select, field: labelled(label, select) };
 }
 
-/** Asks for user and password. Returns what the server says about them, or null. */
-export function askForLogin() {
-  const user = element("input", { name: "username", autocomplete: "username", required: true, autocapitalize: "none", spellcheck: "false" });
-  const password = element("input", { name: "password", type: "password", autocomplete: "current-password", required: true });
-  const isOpen = location.protocol === "http:" && !["localhost", "127.0.0.1", "[::1]"].includes(location.hostname);
-  const checked = checksPasswords() ? "The server checks them against its list of users." : "This server keeps no list of users, so only the superuser's password can be checked.";
-  const note = `The same user and password as with “addauth digest” in a client. ${checked} The ACL of each znode decides what a login may do.`;
-  const fields = [
-    element("p", { class: "detail" }, note),
-    labelled("User", user),
-    labelled("Password", password),
-  ];
-  if (isOpen) fields.push(element("p", { class: "warning" }, "This connection is not encrypted. Others on the network can read the password."));
-  return ask("Log in", fields, "Log in", () => logIn(user.value, password.value));
-}
-
 /** Returns the path below the parent for what was typed. A URL is one name, encoded as Java's URLEncoder does it. */
 function namesOf(typed) {
   const [, above = typed, url] = /^((?:[^/:]*\/)*)([^/:]+:\/\/.*)$/.exec(typed) ?? [];
@@ -124,16 +140,18 @@ function namesOf(typed) {
  * the nearest parent. Returns the new path, or null. */
 export function askForNode(parent, inherited, proposal = "") {
   const name = element("input", { required: true, autocomplete: "off", autocapitalize: "none", spellcheck: "false", class: "path", value: proposal });
-  const stored = element("p", { class: "detail path", hidden: true });
-  name.addEventListener("input", () => {
-    const { encoded } = namesOf(name.value.trim());
-    setText(stored, encoded ? `The URL becomes one name, encoded as Dubbo does it: ${encoded}` : "");
-    setAttribute(stored, "hidden", !encoded);
-  });
+  const stored = element("p", { class: "detail path", role: "status" });
+  const path = () => childPath(parent, namesOf(name.value.trim()).path);
+  const showPath = () => {
+    const number = kind.select.value === "sequential" ? ", followed by a number" : "";
+    const url = namesOf(name.value.trim()).encoded ? ". The URL becomes one name, encoded as Dubbo does it." : "";
+    setText(stored, name.value.trim() === "" ? "" : `New path: ${visible(path())}${number}${url}`);
+  };
   const data = element("textarea", { rows: 5, spellcheck: "false", autocapitalize: "none" });
   const file = element("input", { type: "file", onchange: () => {
     data.disabled = file.files.length > 0;
     name.value ||= file.files[0]?.name ?? "";
+    showPath();
   } });
   const kind = choice("Kind", {
     persistent: "Stays until it is deleted",
@@ -147,9 +165,11 @@ export function askForNode(parent, inherited, proposal = "") {
   });
   if (inherited) access.field.append(element("small", {}, inherited));
   if (mustBeNamed()) access.field.append(element("small", {}, "From this machine, you cannot change a znode again that is open to everybody, or give it children."));
+  for (const field of [name, kind.select]) field.addEventListener("input", showPath);
+  showPath();
   const create = async () => {
     const answer = await change("POST", "node", {
-      path: childPath(parent, namesOf(name.value.trim()).path), kind: kind.select.value, access: access.select.value, parents: true,
+      path: path(), kind: kind.select.value, access: access.select.value, parents: true,
     }, file.files[0] ?? new TextEncoder().encode(data.value));
     return answer.path;
   };
@@ -162,4 +182,10 @@ export function askForNode(parent, inherited, proposal = "") {
 export function mixedChoice() {
   const box = element("input", { type: "checkbox", name: "mixed" });
   return { box, field: option(box, "Accept a mixed state if clients change the subtree meanwhile") };
+}
+
+/** Returns the choice to let a delete or a move take the nodes that its preview has not shown. */
+export function newcomersChoice(verb) {
+  const box = element("input", { type: "checkbox", name: "newcomers" });
+  return { box, field: option(box, `Also ${verb} znodes that clients create after this preview, as in a live queue`) };
 }

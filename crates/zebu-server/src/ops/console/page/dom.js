@@ -49,6 +49,32 @@ export function setText(target, text) {
   if (target.textContent !== text) target.textContent = text;
 }
 
+/**
+ * Shows a refusal and brings it into view, or hides the last one if `text` is empty.
+ * @param {HTMLElement} target
+ * @param {string} text
+ */
+export function showProblem(target, text) {
+  setText(target, text);
+  setAttribute(target, "hidden", text === "");
+  target.scrollIntoView({ block: "nearest" });
+}
+
+/**
+ * Lets `rebuild` replace the links of a list. The focus follows its link, or stays in the list if that link is gone.
+ * @param {HTMLElement} list
+ * @param {() => void} rebuild
+ */
+export function keepingFocus(list, rebuild) {
+  const focused = document.activeElement;
+  const place = list.contains(focused) ? [...list.querySelectorAll("a")].indexOf(focused) : -1;
+  rebuild();
+  if (place < 0 || focused.isConnected) return;
+  const links = [...list.querySelectorAll("a")];
+  const next = links.find(({ href }) => href === focused.href) ?? links[place] ?? links.at(-1) ?? list.closest("main");
+  next.focus({ preventScroll: true });
+}
+
 /** Creates a table with a row of headings. Columns have a `title` and optionally a class. Returns the table and its body. */
 export function table(label, columns) {
   const body = element("tbody");
@@ -59,6 +85,10 @@ export function table(label, columns) {
 
 /** Updates the rows of a table body in place. `cells` returns the contents of a row's cells: texts or elements. */
 export function updateRows(body, columns, items, cells) {
+  keepingFocus(body, () => fillRows(body, columns, items, cells));
+}
+
+function fillRows(body, columns, items, cells) {
   while (body.rows.length > items.length) body.lastElementChild.remove();
   items.forEach((item, at) => {
     let row = body.rows[at];

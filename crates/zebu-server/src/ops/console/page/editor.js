@@ -3,11 +3,11 @@
 
 import { difference, syntaxWarning } from "./compare.js";
 import { ask } from "./dialogs.js";
-import { button, element, setAttribute, setText } from "./dom.js";
+import { button, element, setAttribute, setText, showProblem } from "./dom.js";
 import { ENCODINGS, Unwritable } from "./encodings.js";
 import { moment, visible } from "./format.js";
 import { compact, indented, layoutOf } from "./json.js";
-import { change } from "./server.js";
+import { change, hasOwnChange, ownChangeCount } from "./server.js";
 import { breakage } from "./syntax.js";
 import { TextField } from "./textfield.js";
 import { compose, inEncoding, isPlainText, isSame, parse, preferEncoding, traits, typed } from "./value.js";
@@ -22,6 +22,8 @@ export class Editor {
     /** The node that the typed text was made from, and the node as it is now. That is null if it is gone. */
     this.base = node;
     this.latest = node;
+    /** How many changes this page had made when `latest` was read. */
+    this.ownChanges = ownChangeCount() ?? 0;
     /** Counts the events that make a review out of date. */
     this.turn = 0;
     this.text = new TextField(() => this.goBack());
@@ -138,6 +140,8 @@ export class Editor {
   /** Takes note of the node as it is now, or of the error that reading it gives. The typed text stays. */
   observe(node, error) {
     const mark = (seen) => seen && `${seen.stat.czxid} ${seen.stat.mzxid}`;
+    const isOwn = hasOwnChange(this.base.path, this.ownChanges);
+    this.ownChanges = ownChangeCount();
     if (mark(node) === mark(this.latest)) return;
     this.latest = node;
     const wasReviewing = !this.review.hidden;
@@ -145,7 +149,8 @@ export class Editor {
     setAttribute(this.conflict, "hidden", mark(node) === mark(this.base));
     const warn = (text) => element("p", { class: "warning", role: "alert" }, text);
     if (node === null) {
-      this.conflict.replaceChildren(warn(`${error.code === "NoNode" ? "Another client has deleted this znode." : error.message} Your text is still here.`));
+      const loss = isOwn ? "You have moved or deleted this znode." : "Another client has deleted this znode.";
+      this.conflict.replaceChildren(warn(`${error.code === "NoNode" ? loss : error.message} Your text is still here.`));
       return;
     }
     if (this.sent?.text === this.field.value && isSame(this.sent.raw, node.value.raw)) {
@@ -154,8 +159,8 @@ export class Editor {
     }
     const deed = node.stat.czxid === this.base.stat.czxid ? "changed this znode" : "deleted this znode and created it again";
     this.conflict.replaceChildren(
-      warn(`Another client has ${deed}, at ${moment(node.stat.mtime)}. Your text is still here, without that change:`),
-      difference(this.like, this.decoded(node.value), "What the other client has changed"));
+      warn(`${isOwn ? "You have" : "Another client has"} ${deed}, at ${moment(node.stat.mtime)}. Your text is still here, without that change:`),
+      difference(this.like, this.decoded(node.value), "What has changed meanwhile"));
     if (wasReviewing) this.conflict.scrollIntoView({ block: "nearest" });
   }
 
@@ -170,8 +175,7 @@ export class Editor {
   }
 
   fail(error) {
-    this.problem.textContent = visible(error?.message ?? "");
-    setAttribute(this.problem, "hidden", error === null);
+    showProblem(this.problem, visible(error?.message ?? ""));
   }
 
   /** Shows what saving would do to the node as it is now, and so also which changes of others it would undo. */
@@ -193,7 +197,7 @@ export class Editor {
         else this.field.focus();
       });
       this.review.replaceChildren(
-        element("h3", {}, isConflict ? "What saving does to the other client's value" : "What saving changes"),
+        element("h3", {}, isConflict ? "What saving does to the newer value" : "What saving changes"),
         ...(warning ? [warning.element] : []),
         difference(present, value, "What saving changes"),
         element("div", { class: "actions" }, save, back));

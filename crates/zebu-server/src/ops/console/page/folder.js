@@ -1,13 +1,16 @@
 // A subtree as a folder of plain files, such as a configset of Solr. The server sees only the format of `export`.
 
 import { grantsOf, isMasked } from "./acl.js";
+import { bytes, counted } from "./format.js";
 import { childPath, nameOf, parentPath } from "./links.js";
-import { download, read } from "./server.js";
+import { download, read, subtreeLimits } from "./server.js";
 import { fromBase64 } from "./value.js";
 import { zip } from "./zip.js";
 
 /** The file with the value of a node that has children. Solr's tools use the same name. */
 export const OWN_VALUE = "zknode.data";
+/** Every browser passes so many arguments to a function. */
+const ARGUMENTS_MAX = 8192;
 
 /** @typedef {{ scheme: string, id: string, perms: string }[]} Grants */
 /** @typedef {{ path: string, data?: string | null, dataBase64?: string, acl: Grants }} Exported */
@@ -41,6 +44,11 @@ export async function archiveOf(root, mixed) {
   }));
 }
 
+/** The export of a folder has its files in Base64, which takes four bytes for three. */
+const folderBytesMax = () => Math.floor((subtreeLimits().bytes * 3) / 4 / 100_000) * 100_000;
+
+export const folderLimits = () => `${counted(subtreeLimits().nodes, "file", "files")} with ${bytes(folderBytesMax())} in all, less the space for their paths and ACLs`;
+
 /**
  * Returns an export that puts the files of a folder at `root`. Files have no ACLs, and folders no values. So existing nodes keep
  * theirs, and each new node gets the ACL of its parent.
@@ -49,6 +57,9 @@ export async function archiveOf(root, mixed) {
  * @returns {Promise<Blob>}
  */
 export async function exportOf(files, root) {
+  const size = files.reduce((sum, file) => sum + file.size, 0);
+  const tooLarge = () => new Error(`The folder has ${counted(files.length, "file", "files")} with ${bytes(size)}. The console takes up to ${folderLimits()}. Upload it in parts.`);
+  if (size > folderBytesMax() || files.length > subtreeLimits().nodes) throw tooLarge();
   const { top, acl, present } = await surroundings(root);
   const existing = new Map(present.map((node) => [node.path, node]));
   /** @type {Map<string, Exported>} */
@@ -65,7 +76,9 @@ export async function exportOf(files, root) {
     const { path, acl: own } = include(names.reduce(childPath, root));
     nodes.set(path, { path, dataBase64: toBase64(new Uint8Array(await file.arrayBuffer())), acl: own });
   }
-  return new Blob([{ zebuExport: 2 }, ...nodes.values(), { end: true }].map((line) => `${JSON.stringify(line)}\n`));
+  const whole = new Blob([{ zebuExport: 2 }, ...nodes.values(), { end: true }].map((line) => `${JSON.stringify(line)}\n`));
+  if (whole.size > subtreeLimits().bytes) throw tooLarge();
+  return whole;
 }
 
 /**
@@ -76,7 +89,10 @@ export async function exportOf(files, root) {
 async function surroundings(root) {
   /** @type {(error: { code?: string }) => Promise<null> | null} */
   const ifMissing = (error) => (error.code === "NoNode" ? null : Promise.reject(error));
-  const present = await readSubtree(root, true).catch(ifMissing);
+  const present = await readSubtree(root, true).catch(ifMissing).catch((error) => {
+    if (error.code !== "TooLarge") throw error;
+    throw new Error(`The folder is compared with all that is at ${root} now, and that is more than the console can read at once. Upload its parts to smaller subtrees, or single files with “Upload value” or “New child”.`);
+  });
   if (present !== null) return { top: root, acl: [], present };
   for (let top = root; ; top = parentPath(top)) {
     /** @type {{ path: string, acl: import("./revive.js").Acl } | null} */
@@ -88,4 +104,8 @@ async function surroundings(root) {
 }
 
 /** @param {Uint8Array} raw */
-const toBase64 = (raw) => btoa(Array.from(raw, (byte) => String.fromCharCode(byte)).join(""));
+function toBase64(raw) {
+  let letters = "";
+  for (let at = 0; at < raw.length; at += ARGUMENTS_MAX) letters += Reflect.apply(String.fromCharCode, null, raw.subarray(at, at + ARGUMENTS_MAX));
+  return btoa(letters);
+}

@@ -4,13 +4,14 @@
 import { Activity } from "./activity.js";
 import { GAP_MS, WINDOW_MS } from "./chart.js";
 import { Clients } from "./clients.js";
-import { ask, askForLogin } from "./dialogs.js";
+import { ask, ignoreDoubleClicks } from "./dialogs.js";
 import { element, setAttribute, setText } from "./dom.js";
 import { timeOfDay, visible } from "./format.js";
 import { parse } from "./links.js";
+import { askForLogin, explainWithdrawal, leave } from "./login.js";
 import { Nodes } from "./nodes.js";
 import { Overview, summary } from "./overview.js";
-import { currentUser, isSuperuser, logOut, read, readStatus } from "./server.js";
+import { currentUser, isLoginWithdrawn, isSuperuser, otherMemberNames, read, readStatus } from "./server.js";
 import { Session } from "./session.js";
 
 const EVERY_MS = 1000;
@@ -42,6 +43,7 @@ async function route() {
     for (const link of document.querySelectorAll("nav a")) {
       setAttribute(link, "aria-current", link.dataset.page === name && "page");
     }
+    page.resume?.();
     if (status) page.update(status, history);
   }
   document.title = `${visible(place.path ?? TITLES[name])} – zebu`;
@@ -60,6 +62,7 @@ async function poll() {
   } catch {
     lost ??= Date.now();
   }
+  if (answer && (await isLoginWithdrawn())) return discardAndLeave({ isWithdrawn: true });
   tell(answer ?? status);
   const wasServing = status?.server.isServing ?? true;
   if (answer) learn(answer);
@@ -113,7 +116,7 @@ function point(before, now) {
 /** Says what is wrong, as long as it is. */
 function tell(state) {
   let text = "";
-  if (lost !== null) text = `No answer from this server since ${timeOfDay(lost)}. The page shows the last known state, and asks again every second.`;
+  if (lost !== null) text = `No answer from this server since ${timeOfDay(lost)}. The page shows the last known state, and asks again every second.\n${remedyForSilence()}`;
   else if (state && !state.server.isServing) text = "This server does not serve clients now. What it shows may be out of date.";
   if (lost === null && state?.warning) text = `${text} ${state.warning[0].toUpperCase()}${state.warning.slice(1)}.`.trim();
   const missing = lost === null ? (state?.members ?? []).filter((member) => member.problem) : [];
@@ -126,20 +129,24 @@ function tell(state) {
   setAttribute(document.body, "data-state", lost === null ? "connected" : "lost");
 }
 
-/** Logs out by loading the page again, so that nothing is left of what the login could read. */
-async function leave() {
-  const { node } = pages.nodes;
+function remedyForSilence() {
+  const others = otherMemberNames().join(", ");
+  return visible(`Start the server if it has stopped, or check your connection to it.${others && ` Or open the console of another member: ${others}.`}`);
+}
+
+function discardAndLeave(why) {
+  pages.nodes.node.editors.clear();
+  leave(why);
+}
+
+async function askForLogout() {
   const question = [element("p", {}, "An editor has text that is not saved. Logging out discards it.")];
-  if (node.hasUnsavedText && !(await ask("Log out?", question, "Log out", async () => true, { style: "danger" }))) return;
-  node.editors.clear();
-  logOut();
-  // The old page stays on the screen for as long as the server does not answer.
-  document.body.replaceChildren();
-  location.reload();
+  if (pages.nodes.node.hasUnsavedText && !(await ask("Log out?", question, "Log out", async () => true, { style: "danger" }))) return;
+  discardAndLeave({ isWithdrawn: false });
 }
 
 account.addEventListener("click", async () => {
-  if (currentUser() !== null) return leave();
+  if (currentUser() !== null) return askForLogout();
   if (!(await askForLogin())) return;
   let name = visible(currentUser());
   if (isSuperuser()) name += " (superuser)";
@@ -156,5 +163,7 @@ document.getElementById("skip").addEventListener("click", (event) => {
 });
 
 window.addEventListener("hashchange", route);
+ignoreDoubleClicks();
 route();
 poll();
+explainWithdrawal();

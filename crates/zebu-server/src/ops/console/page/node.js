@@ -3,16 +3,18 @@
 
 import { askForAcl, describeAcl, describePermissions, who } from "./acl.js";
 import { Children } from "./children.js";
+import { askForClearing, askForDelete } from "./delete.js";
 import { askForNode } from "./dialogs.js";
-import { button, element, setAttribute, setText, table, updateRows } from "./dom.js";
+import { button, element, setAttribute, setText, showProblem, table, updateRows } from "./dom.js";
 import { Editor } from "./editor.js";
 import { ENCODINGS } from "./encodings.js";
 import { bytes, counted, decodedName, hexDump, moment, number, visible, visibleData } from "./format.js";
 import { indented } from "./json.js";
 import { nodeAddress, parentPath, sessionLink } from "./links.js";
-import { mayChange, read, readNode } from "./server.js";
+import { mayChange, ownChangeCount, read, readNode } from "./server.js";
 import { describeClient } from "./session.js";
-import { askForClearing, askForDelete, askForDownload, askForUpload } from "./subtree.js";
+import { askForDownload, askForUpload } from "./subtree.js";
+import { flawOf } from "./syntax.js";
 import { askForTransfer } from "./transfer.js";
 import { inEncoding, preferEncoding, SHOWN_BYTES_MAX, traits } from "./value.js";
 import { askForComparison, askForValue, downloadValue } from "./values.js";
@@ -20,7 +22,7 @@ import { Versions } from "./versions.js";
 
 const FIRST_BYTES = 64 * 1024;
 const OWNER_EVERY_MS = 3000;
-const ACL = [{ title: "Who" }, { title: "May" }];
+const ACL = [{ title: "Who", class: "who" }, { title: "May", class: "may" }];
 /** The title of each row, the value for people, and the fields of the Stat by their names in ZooKeeper. */
 const STAT = {
   changed: ["Changed", (stat) => moment(stat.mtime), ["mzxid", "version"]],
@@ -36,7 +38,7 @@ export class NodeView {
     this.changed = changed;
     this.path = null;
     this.node = null;
-    /** The form that the user has chosen last, also for other nodes. */
+    /** The form that the user has chosen last, also for other nodes. An encoding counts only for its own node. */
     this.form = null;
     /** Numbers the reads. Unpacking takes time, and an older answer must not replace a newer one. */
     this.turns = 0;
@@ -95,6 +97,7 @@ export class NodeView {
     this.path = path;
     this.node = null;
     this.isMissing = false;
+    if (Object.hasOwn(ENCODINGS, this.form)) this.form = null;
     preferEncoding(this.editor?.encoding);
     this.bytesMax = this.editor ? SHOWN_BYTES_MAX : FIRST_BYTES;
     this.children.reset(path);
@@ -104,16 +107,21 @@ export class NodeView {
     setAttribute(this.decoded, "hidden", decoded === null);
     this.title.replaceChildren(...crumbs(path));
     this.fail(null);
-    // The buttons still belong to the previous node.
-    for (const part of [this.actions, this.dataPart, ...this.details]) setAttribute(part, "inert", true);
+    this.setOutdated(true);
     this.element.scrollTop = 0;
     await this.load();
+  }
+
+  /** Marks the buttons and the details while they belong to another node, or to an earlier visit. */
+  setOutdated(isOutdated) {
+    for (const part of [this.actions, this.dataPart, ...this.details]) setAttribute(part, "inert", isOutdated);
   }
 
   async load() {
     const { path } = this;
     if (path === null) return;
     const turn = (this.turns += 1);
+    const ownChanges = ownChangeCount();
     try {
       const node = await readNode(path, this.bytesMax, this.node);
       if (path !== this.path || turn < this.shownTurn) return;
@@ -126,13 +134,23 @@ export class NodeView {
       if (this.problem.dataset.of === "load") this.fail(null);
       this.fill(node);
       this.arrange(null);
+      this.tellEditor(null, ownChanges);
     } catch (error) {
       const isPassing = error.status === 0 || error.code === "NotServing";
-      if (path !== this.path || turn < this.shownTurn || (isPassing && this.node !== null)) return;
+      if (path !== this.path || turn < this.shownTurn) return;
+      if (isPassing && this.node !== null) return this.setOutdated(false);
       this.node = null;
       this.fail(error, "load");
       this.arrange(error);
+      this.tellEditor(error, ownChanges);
     }
+  }
+
+  /** A read that overlaps a change by this page cannot tell whose change it shows, so the node is read once more. */
+  tellEditor(error, ownChangesBefore) {
+    if (!this.editor) return;
+    if (ownChangesBefore !== null && ownChangesBefore === ownChangeCount()) this.editor.observe(this.node, error);
+    else this.zxid = null;
   }
 
   /** Reads the node again after something has changed on the server. */
@@ -151,13 +169,12 @@ export class NodeView {
     this.isMissing = error?.code === "NoNode";
     for (const part of this.details) setAttribute(part, "hidden", node === null);
     setAttribute(this.dataPart, "hidden", node === null && !editor);
-    for (const part of [this.actions, this.dataPart, ...this.details]) setAttribute(part, "inert", false);
+    this.setOutdated(false);
     if (editor && editor.element.parentElement !== this.dataBox) {
       this.dataBox.replaceChildren(editor.element);
       this.forms.replaceChildren();
       setText(this.size, "");
     }
-    if (!editor?.isSaving) editor?.observe(node, error);
     this.versions.observe(node);
     this.children.update(node);
     this.fillActions();
@@ -251,7 +268,8 @@ export class NodeView {
     }
     const shown = { text: () => visibleData(text), json: () => visibleData(json), unpacked: () => hexDump(value.content), hex: () => hexDump(raw) };
     setText(this.data, shown[form]?.() ?? inEncoding(value, form).text);
-    this.dataBox.replaceChildren(this.data);
+    const flaw = text !== null && value.isWhole ? flawOf(text, value.encoding) : null;
+    this.dataBox.replaceChildren(this.data, ...(flaw ? [element("p", { class: "warning" }, visibleData(flaw.text))] : []));
     if (isCut) this.dataBox.append(this.more(raw.length, stat.dataLength));
   }
 
@@ -275,8 +293,9 @@ export class NodeView {
   }
 
   fail(error, of = "") {
-    setAttribute(this.problem, "hidden", error === null);
-    setText(this.problem, visible(error?.message ?? ""));
+    const text = visible(error?.message ?? "");
+    // A failed read repeats with every change of the tree, and must not scroll each time.
+    if (text !== this.problem.textContent) showProblem(this.problem, text);
     this.problem.dataset.of = of;
   }
 
@@ -296,9 +315,10 @@ export class NodeView {
 
   endEdit(path, replaced) {
     if (replaced) this.versions.remember(replaced);
-    this.form = this.editors.get(path)?.encoding || this.form;
+    const encoding = this.editors.get(path)?.encoding;
     this.editors.delete(path);
     if (path !== this.path) return;
+    this.form = encoding || this.form;
     if (this.node === null) this.dataBox.replaceChildren();
     else this.fillData();
     setAttribute(this.dataPart, "hidden", this.node === null);

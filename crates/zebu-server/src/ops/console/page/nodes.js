@@ -61,14 +61,24 @@ export class Nodes {
     await Promise.all([this.node.show(shown), this.tree.chosen === shown ? this.tree.resume() : this.tree.show(shown)]);
   }
 
-  async update(status) {
-    await Promise.all([this.tree.update(status.zxid), this.node.update(status.zxid)]);
+  /** Another page was shown, and the tree has gone on meanwhile. */
+  resume() {
+    if (this.node.path === null) return;
+    this.node.setOutdated(true);
+    this.node.children.reset(this.node.path);
+    this.refresh();
   }
 
-  /** Reads everything again, after a lost connection or a login. */
+  async update({ zxid }) {
+    await Promise.all([this.tree.update(zxid), this.node.update(zxid), this.search.update(zxid)]);
+  }
+
+  /** Reads everything again, after a lost connection, a login or a change. */
   async refresh() {
     this.node.zxid = null;
     this.node.children.read = 0;
+    // A search can take long.
+    this.search.repeat();
     await Promise.all([this.tree.refresh(), this.node.load()]);
   }
 

@@ -20,7 +20,7 @@ import { comparable, fromBase64, parse } from "./value.js";
  * @property {Acl} [acl]
  * @property {string | null} [kind]
  */
-/** @typedef {{ version: number, acl?: Acl, kind?: string | null }} State */
+/** @typedef {{ version: number, acl?: Acl, kind?: string | null, hadOtherAcl?: boolean, aclOfValue?: Acl }} State */
 
 const EVERYTHING = /** @type {(keyof typeof LETTERS)[]} */ (Object.keys(LETTERS));
 
@@ -32,22 +32,24 @@ const EVERYTHING = /** @type {(keyof typeof LETTERS)[]} */ (Object.keys(LETTERS)
  * @returns {Promise<boolean>}
  */
 export async function askForRevival(path, entry, entries) {
-  const { version, acl, kind } = await lastState(path, entry, entries);
+  const { version, acl, kind, hadOtherAcl, aclOfValue } = await lastState(path, entry, entries);
   if (kind === "ephemeral") throw new Error("This znode was ephemeral, so only its client can create it again.");
   const parent = await read("node", { path: parentPath(path), bytes: 0 }).catch((error) => {
     if (error.code === "NoNode") throw new Error(`The parent ${parentPath(path)} is missing too. Restore or create it first.`);
     return null;
   });
-  const choices = accessChoices(acl, parent?.acl);
-  const isKnown = choices[0][1] === acl;
+  const choices = accessChoices(aclOfValue, acl, parent?.acl);
+  const isKnown = !hadOtherAcl && choices[0][1] === acl;
+  const doubt = hadOtherAcl ? "The ACL was changed between this value and the delete, so the last ACL may not protect the value." : "The ACL that the znode had is not known any more.";
+  const had = [aclOfValue && `With this value, it had: ${describeAcl(aclOfValue)}.`, acl && `${hadOtherAcl ? "Before the delete, it" : "It"} had: ${describeAcl(acl)}.`];
   const access = element("select", { required: true },
     isKnown ? null : element("option", { value: "" }, "Choose …"), choices.map(([text], value) => element("option", { value }, text)));
   const value = await parse(fromBase64(entry.data));
   const question = [
     element("p", {}, `The znode is created again with its value of ${moment(entry.time)}, as version ${version}.`),
     element("pre", { tabindex: 0, "aria-label": "Value" }, visibleData(comparable(value, value)[0])),
-    isKnown ? null : element("p", { class: "warning" }, "The ACL that the znode had is not known any more. Choose who may use it."),
-    labelled("Access", access, isKnown && acl ? `It had: ${describeAcl(acl)}` : undefined),
+    isKnown ? null : element("p", { class: "warning" }, `${doubt} Choose who may use it.`),
+    labelled("Access", access, had.filter(Boolean).join(" ") || undefined),
     kind ? element("p", { class: "warning" }, "It was a container or had a TTL, and will now stay until it is deleted.") : null,
     element("p", { class: "detail" }, "Its children do not come back, and new sequential children are numbered from 0. To restore those too, run this command, which prints the next one:"),
     element("p", { class: "path" }, visible(`zebu history --from DATA_DIR ${shellWord(path)}`)),
@@ -67,25 +69,41 @@ async function lastState(path, entry, entries) {
   if (entry.action === "seen") return { ...entry, version: entry.version ?? 0 };
   const end = entries.slice(0, entries.indexOf(entry)).findLastIndex(({ action }) => action === "delete" || action === "create");
   const last = entries.slice(end + 1).find(({ version }) => version !== undefined) ?? entry;
-  /** @type {{ end: string | null, before?: string, versions: Entry[] }} */
-  let page = { end: null, before: entries[end]?.zxid, versions: [] };
-  while (page.end === null) page = await read("versions", { path, onlyAcls: true, ...(page.before && { before: page.before }) });
+  const acls = await aclChanges(path, entries[end]?.zxid);
+  const hadOtherAcl = acls.length > 0 && BigInt(acls[0].zxid) > BigInt(entry.zxid);
   return {
     version: ((last.version ?? 0) + (last === entry ? 0 : 1)) | 0,
-    acl: page.versions[0]?.acl,
-    kind: page.versions.find(({ action }) => action === "create")?.kind,
+    acl: acls[0]?.acl,
+    kind: acls.find(({ action }) => action === "create")?.kind,
+    hadOtherAcl,
+    aclOfValue: hadOtherAcl ? (await aclChanges(path, `0x${(BigInt(entry.zxid) + 1n).toString(16)}`))[0]?.acl : undefined,
   };
 }
 
 /**
+ * Returns the creations and the changes of the ACL, newest first.
+ * @param {string} path
+ * @param {string | undefined} before a zxid
+ * @returns {Promise<Entry[]>}
+ */
+async function aclChanges(path, before) {
+  /** @type {{ end: string | null, before?: string, versions: Entry[] }} */
+  let page = { end: null, before, versions: [] };
+  while (page.end === null) page = await read("versions", { path, onlyAcls: true, ...(page.before && { before: page.before }) });
+  return page.versions;
+}
+
+/**
  * An ACL whose password hashes the server has hidden would lock its users out, and is not offered.
+ * @param {Acl | undefined} ofValue
  * @param {Acl | undefined} own
  * @param {Acl | undefined} ofParent
  * @returns {[string, Acl][]}
  */
-function accessChoices(own, ofParent) {
+function accessChoices(ofValue, own, ofParent) {
   /** @type {[string, Acl | undefined][]} */
   const all = [
+    ["As with this value", ofValue],
     ["As before the delete", own],
     ["The same as its parent", ofParent],
     ["Only I may do anything", currentUser() === null ? undefined : [{ scheme: "auth", id: "", permissions: EVERYTHING }]],

@@ -1,6 +1,7 @@
 // @ts-nocheck
 // Requests to the server. The credentials are kept in this page only: a reload forgets them.
 
+import { bytes, number } from "./format.js";
 import { fromBase64, parse } from "./value.js";
 
 const TIMEOUT_MS = 4000;
@@ -12,6 +13,9 @@ const SLOW = ["subtree", "export", "copy", "move", "value"];
 let authorization = null;
 let login = null;
 let latest = { needsLogin: true };
+/** For each change that this page has made to values or paths, a test of whether it has reached a path. */
+const ownChanges = [];
+let changesUnderWay = 0;
 
 /** An answer with an error, or none at all (`status` 0). `code` is ZooKeeper's name of the error. */
 export class Refusal extends Error {
@@ -29,9 +33,21 @@ export const mayChange = () => login !== null || !latest.needsLogin;
 /** Whether the server lets this visitor change only what an ACL grants to the login by name. */
 export const mustBeNamed = () => !latest.isHere && !isSuperuser() && !login?.isKnown;
 export const checksPasswords = () => latest.checksPasswords ?? false;
+/** Whether an ACL can name a known user without the password. */
+export const namesUsers = () => latest.namesUsers ?? false;
 export const nodeCount = () => latest.nodes ?? 0;
-export const otherMembers = () => (latest.members ?? []).filter((member) => !member.isSelf);
 export const subtreeLimits = () => latest.subtreeLimits;
+/** The number of changes that this page has made, or null during a change, when a read may or may not show it. */
+export const ownChangeCount = () => (changesUnderWay > 0 ? null : ownChanges.length);
+export const hasOwnChange = (path, sinceCount) => ownChanges.slice(sinceCount).some((reaches) => reaches(path));
+
+/** Names a member with its host. This server does not know the ports of the other consoles. */
+export function memberName(id) {
+  const address = latest.members?.find((member) => member.id === id)?.address;
+  return `server ${id}${address ? ` (${address.replace(/:\d+$/, "")})` : ""}`;
+}
+
+export const otherMemberNames = () => (latest.members ?? []).filter(({ isSelf }) => !isSelf).map(({ id }) => memberName(id));
 
 /** Reads a document below /console/data. */
 export function read(name, parameters = {}) {
@@ -43,9 +59,9 @@ export async function readStatus() {
   return latest;
 }
 
-/** Reads a node with at most `bytes` of its data, which is also in `value`. That is taken from `known` if it is the same. */
-export async function readNode(path, bytes, known = null) {
-  const node = await read("node", { path, bytes });
+/** Reads a node with at most `bytesMax` of its data, which is also in `value`. That is taken from `known` if it is the same. */
+export async function readNode(path, bytesMax, known = null) {
+  const node = await read("node", { path, bytes: bytesMax });
   if (known?.data === node.data && known.stat.dataLength === node.stat.dataLength) return { ...node, value: known.value };
   const raw = fromBase64(node.data);
   return { ...node, value: await parse(raw, raw.length < node.stat.dataLength) };
@@ -55,8 +71,26 @@ export function download(name, parameters) {
   return request("GET", name, parameters, { decode: (answer) => answer.blob() });
 }
 
-export function change(method, name, parameters, body) {
-  return request(method, name, parameters, { body });
+export async function change(method, name, parameters, body) {
+  if (name === "node") checkValueSize(body?.size ?? body?.byteLength ?? 0);
+  changesUnderWay += 1;
+  try {
+    const answer = await request(method, name, parameters, { body });
+    // Apart from a single value, PUT sets only ACLs.
+    if (name === "node") ownChanges.push((path) => path === answer.path);
+    else if (!parameters.dryRun && method !== "PUT" && answer.path) {
+      const roots = name === "move" ? [parameters.path, answer.path] : [answer.path];
+      ownChanges.push((path) => roots.some((root) => root === "/" || `${path}/`.startsWith(`${root}/`)));
+    }
+    return answer;
+  } finally {
+    changesUnderWay -= 1;
+  }
+}
+
+/** The server would close the connection on the rest of such a value, and the browser may then lose the refusal. */
+export function checkValueSize(size) {
+  if (size > latest.valueBytesMax) throw new Error(`The value has ${bytes(size)}, and the server's jute.maxbuffer allows ${number(latest.valueBytesMax)} bytes. Nothing was changed.`);
 }
 
 /** Checks a user's password with the server, and uses both from now on. */
@@ -65,6 +99,18 @@ export async function logIn(name, password) {
   login = await request("GET", "user", {}, { token });
   authorization = token;
   return login;
+}
+
+/** Returns whether the server has stopped taking the login for what it was. A server that does not answer withdraws nothing. */
+export async function isLoginWithdrawn() {
+  const before = login;
+  if (before === null) return false;
+  try {
+    const now = await read("user");
+    return (before.isKnown && !now.isKnown) || (before.isSuper && !now.isSuper);
+  } catch (error) {
+    return ["AuthFailed", "SessionClosedRequireSaslAuth"].includes(error.code);
+  }
 }
 
 export function logOut() {

@@ -42,7 +42,7 @@ export class Session {
 
   /** `path` is the id after a slash. */
   async show(path) {
-    Object.assign(this, { id: path?.slice(1).toLowerCase() ?? "", read: 0, total: 0 });
+    Object.assign(this, { id: path?.slice(1).toLowerCase() ?? "", read: 0, total: 0, wasSeen: false });
     setText(this.headline, `Session ${visible(this.id)}`);
     for (const part of [this.state, this.ending, this.note]) setText(part, "");
     for (const part of [this.end, this.nodes.whole]) setAttribute(part, "hidden", true);
@@ -59,7 +59,10 @@ export class Session {
     const isGone = timeoutMs === null && connections.value !== undefined && !connectionOf(connections.value, id);
     const client = connections.value ? `Its client: ${describeClient(connections.value, id)}.` : connections.reason.message;
     const timeout = timeoutMs > 1 ? ` Its timeout is ${duration(timeoutMs)}.` : "";
-    setText(this.state, isGone ? "The ensemble has no such session. It has ended, and its ephemeral znodes are gone." : visible(client + timeout));
+    this.wasSeen ||= timeoutMs > 0 || Boolean(connections.value && connectionOf(connections.value, id));
+    const absence = this.wasSeen ? "It has ended, and its ephemeral znodes are gone." : "The id is wrong, or is that of a past session.";
+    setText(this.state, isGone ? `The ensemble has no such session. ${absence}` : visible(client + timeout));
+    setAttribute(this.note.parentElement, "hidden", isGone);
     if (isGone) setText(this.ending, "");
     else if (!isSuperuser()) setText(this.ending, "The superuser can end this session.");
     setAttribute(this.end, "hidden", isGone || !isSuperuser());

@@ -15,17 +15,31 @@ const DECLARED = { gbk: ["GBK", /^gb/i], "latin-1": ["Latin-1", /^(?:iso.?8859.?
 const UNICODE = ["Unicode", /^utf-?(?:8|16)/i];
 const ENTITIES = ["lt", "gt", "amp", "quot", "apos"];
 
-/** Returns what is wrong with `after` and where, if `before` is valid JSON or XML and `after` is not the same kind. Both
- * are saved in `encoding`. */
+/** For each kind, how a valid value begins, how one begins that is surely meant as such, and its check. A bare number or word is
+ * valid JSON too, but seldom meant as such. `[section]` and `<name>` are common in other texts. */
+const KINDS = [
+  { name: "JSON", start: /^\s*[[{"]/, sureStart: /^\s*(?:\[[\s[]*[{"]|\{\s*")/, check: checkJson },
+  { name: "XML", start: /^\s*</, sureStart: /^\s*<\?xml\s/, check: checkXml },
+];
+
+/** Returns what is wrong with `after` and where, if `before` is valid JSON or XML and `after` is not the same kind. Otherwise
+ * returns the flaw of `after`. Both are saved in `encoding`. */
 export function breakage(before, after, encoding = "utf-8") {
-  // A bare number or word is valid JSON too, but seldom meant as such.
-  const kinds = [["JSON", /^\s*[[{"]/, checkJson], ["XML", /^\s*</, checkXml]];
-  const [name, , check] = kinds.find(([, start, test]) => start.test(before) && mistake(before, test, encoding) === null) ?? [];
-  const found = check ? mistake(after, check, encoding) : null;
+  const kind = KINDS.find(({ start, check }) => start.test(before) && mistake(before, check, encoding) === null);
+  return kind ? report(`The value was valid ${kind.name}, and the new one is not`, after, kind, encoding) : flawOf(after, encoding);
+}
+
+/** Returns what is wrong and where, if a text begins like JSON or XML and is not valid. */
+export function flawOf(text, encoding) {
+  const kind = KINDS.find(({ sureStart }) => sureStart.test(text));
+  return kind ? report(`The value begins like ${kind.name}, but is not valid`, text, kind, encoding) : null;
+}
+
+function report(verdict, text, { check }, encoding) {
+  const found = mistake(text, check, encoding);
   if (found === null) return null;
-  const lines = after.slice(0, found.at).split("\n");
-  const place = `line ${lines.length}, column ${[...lines.at(-1)].length + 1}`;
-  return { at: found.at, text: `The value was valid ${name}, and the new one is not: ${found.message} (${place}).` };
+  const lines = text.slice(0, found.at).split("\n");
+  return { at: found.at, text: `${verdict}: ${found.message} (line ${lines.length}, column ${[...lines.at(-1)].length + 1}).` };
 }
 
 class Mistake extends Error {}

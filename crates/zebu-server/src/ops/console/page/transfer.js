@@ -1,6 +1,6 @@
 // Copies and moves a node with everything below it. A move to another name in the same parent renames it.
 
-import { ask, askInSteps, labelled, mixedChoice, pathField } from "./dialogs.js";
+import { ask, askInSteps, labelled, mixedChoice, newcomersChoice, pathField } from "./dialogs.js";
 import { element } from "./dom.js";
 import { visible } from "./format.js";
 import { describePlan } from "./preview.js";
@@ -45,25 +45,27 @@ export async function askForTransfer(kind, path) {
   const target = pathField({ required: true, value: kind === "copy" ? `${path}-copy` : path });
   const existing = element("select", {}, choices.map(([text]) => element("option", {}, text)));
   const mixed = mixedChoice();
+  const newcomers = newcomersChoice("move");
   const chosen = () => choices[existing.selectedIndex][1];
   /** @type {(more: object) => Promise<Plan>} */
   const send = (more) => change("POST", kind, { path, to: target.value, mixed: mixed.box.checked, ...chosen(), ...more });
+  // A copy that overwrites nothing cannot destroy what the preview has not shown, and a busy subtree would never match its preview.
+  const keepsToPreview = () => (kind === "move" ? !newcomers.box.checked : chosen().overwrite);
   /** @type {string | undefined} */
   let compared;
   const review = async () => {
     const plan = await send({ dryRun: true });
     ({ compared } = plan);
-    const later = chosen().overwrite ? "" : " Znodes that are added to the source before you confirm are included.";
+    const later = keepsToPreview() ? "" : " Znodes that are added to the source before you confirm are included.";
     return { content: describePlan(plan, "before", remark + later), action, style: "main" };
   };
   const fields = [
     labelled("New path", target, "The whole path, with the znode's own name. Znodes keep their data, ACLs, kinds, versions and sequence counters. Missing parents get the ACL of their nearest ancestor."),
     labelled("If that path exists", existing),
-    ...(kind === "copy" ? [mixed.field] : []),
+    (kind === "copy" ? mixed : newcomers).field,
   ];
-  // Only an overwrite can destroy what the preview has not shown, and a busy subtree would never match its preview.
   /** @type {Plan | null} */
-  const result = await askInSteps(`${title} ${visible(path)}`, fields, "Preview", review, () => send(chosen().overwrite ? { compared } : {}));
+  const result = await askInSteps(`${title} ${visible(path)}`, fields, "Preview", review, () => send(keepsToPreview() ? { compared } : {}));
   if (result !== null) await ask(done, describePlan(result, "after", remark), "Close", async () => true, { isWide: true });
   return result?.path ?? null;
 }

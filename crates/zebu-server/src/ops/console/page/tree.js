@@ -212,12 +212,14 @@ export class Tree {
 
   async refresh() {
     this.refreshed = Date.now();
-    const { path } = this.node(this.active);
+    const { active } = this;
+    const { path } = this.node(active);
     await this.root.refresh();
     this.root.isLoaded = false;
     if (path !== undefined && path !== "/") {
       const row = await this.root.reveal(path).catch(() => null);
-      if (row !== null) this.active = row + 1;
+      // The visitor may have gone to another row meanwhile.
+      if (row !== null && this.active === active) this.active = row + 1;
     }
     this.draw();
   }

@@ -5,7 +5,7 @@ import { askInSteps, labelled, pathField } from "./dialogs.js";
 import { element, saveFile } from "./dom.js";
 import { bytes, visible } from "./format.js";
 import { nameOf } from "./links.js";
-import { change, download, readNode } from "./server.js";
+import { change, checkValueSize, download, readNode } from "./server.js";
 import { isSame, parse, SHOWN_BYTES_MAX } from "./value.js";
 
 /** @typedef {Awaited<ReturnType<typeof readNode>>} Node */
@@ -28,6 +28,7 @@ export function askForValue(path) {
   /** @type {{ node: Node, raw: Uint8Array }} What is written is what was shown, even if the file changes. */
   let shown;
   const review = async () => {
+    checkValueSize(file.files?.[0].size);
     const raw = new Uint8Array(await (file.files?.[0] ?? new Blob()).arrayBuffer());
     const [node, value] = await Promise.all([readNode(path, SHOWN_BYTES_MAX), parse(raw.subarray(0, SHOWN_BYTES_MAX), raw.length > SHOWN_BYTES_MAX)]);
     if (!node.value.isCut && isSame(node.value.raw, raw)) throw new Error("The znode has this value already, so there is nothing to save.");

@@ -8,10 +8,10 @@ import { button, element, setAttribute, setText, table } from "./dom.js";
 import { bytes, counted, moment, shellWord, visible, visibleData } from "./format.js";
 import { sessionLink } from "./links.js";
 import { askForRevival } from "./revive.js";
-import { change, mayChange, otherMembers, read, readNode } from "./server.js";
+import { change, mayChange, otherMemberNames, read, readNode } from "./server.js";
 import { comparable, fromBase64, isSame, parse, SHOWN_BYTES_MAX, traits } from "./value.js";
 
-const COLUMNS = [{ title: "From" }, { title: "To" }, { title: "Change" }, { title: "Time" }, { title: "Zxid and session", class: "wide" }, { title: "Go back" }];
+const COLUMNS = [{ title: "From" }, { title: "To" }, { title: "Change", class: "change" }, { title: "Time" }, { title: "Zxid and session", class: "wide" }, { title: "Go back" }];
 const REPLACED_MAX = 50;
 /** Logs that begin with the first transaction of a standalone server or of an ensemble lack nothing. */
 const FIRST_ZXIDS = ["0x1", "0x100000001"];
@@ -208,14 +208,14 @@ export class Versions {
       this.show.focus();
       this.changed(path);
     } catch (error) {
-      setText(this.note, visible(error.message));
+      await ask("Cannot restore the value", [element("p", {}, visible(error.message))], "Close", async () => true);
     }
   }
 }
 
-/** Names the other members. Each has its own logs, and this server does not know the ports of their consoles. */
+/** Names the other members. Each has its own logs. */
 function whereMoreIs() {
-  const others = otherMembers().map(({ id, address }) => `server ${id}${address ? ` (${address.replace(/:\d+$/, "")})` : ""}`);
+  const others = otherMemberNames();
   if (others.length === 0) return "";
   return `A member loses its older history when it receives the whole tree from the leader, as after a long absence. The other members may still have it, so open this znode in their consoles: ${others.join(", ")}.`;
 }

@@ -25,7 +25,7 @@ impl Trial {
         (response.status.as_u16(), String::from_utf8(bytes.to_vec()).unwrap())
     }
 
-    fn last_zxid(&self) -> zebu_proto::Zxid {
+    pub(super) fn last_zxid(&self) -> zebu_proto::Zxid {
         self.server.shared.replica.read().tree().last_zxid()
     }
 
@@ -182,9 +182,10 @@ fn subtree_is_previewed_downloaded_deleted_and_uploaded_again() {
     owner.create_as("/app/queue/holder", b"12", Mode::Ephemeral);
     let (_, preview) = trial.read(ALICE, "subtree?path=/app");
     let ephemeral = json!({ "path": "/app/queue/holder", "session": format!("{:#x}", owner.id()) });
+    let moment = trial.last_zxid().to_string();
     assert_eq!(
         preview,
-        json!({ "nodes": 5, "bytes": 3, "ephemerals": 1, "firstEphemerals": [ephemeral] })
+        json!({ "nodes": 5, "bytes": 3, "ephemerals": 1, "firstEphemerals": [ephemeral], "compared": moment })
     );
     assert_eq!(
         [
