@@ -10,9 +10,11 @@
 //! results. The load generator, `zebu-bench`, is a separate process, so its CPU time is not counted as the server's.
 
 mod chart;
+mod commands;
 pub mod ensemble;
 pub mod environment;
 mod etcd;
+mod far;
 pub mod generator;
 mod large_start;
 pub mod lives;
@@ -109,6 +111,8 @@ pub enum Part {
     Stalls,
     /// How stalled observers affect a leader (zebu only)
     Observers,
+    /// zebu's own commands, near the server and 20 ms away, beside a simple client that does the same work
+    Commands,
     /// One server and three, beside etcd instead of Java: load, memory and loss of the leader
     Etcd,
 }
@@ -414,6 +418,7 @@ pub fn run(workspace: &Workspace, options: &Options) -> Result<bool> {
             Part::Neighbours => neighbours::measure(&bench, &mut results)?,
             Part::Stalls => println!("{}", stalls::bystanders(&bench)?),
             Part::Observers => println!("{}", stalls::observers(&bench)?),
+            Part::Commands => println!("{}", commands::measure(&bench)?),
             Part::Etcd => bench
                 .etcd
                 .iter()
@@ -461,7 +466,7 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     // Fail early if the baseline server is missing, because building zebu in release mode takes minutes.
     let (baseline, baseline_workspace) = match &options.baseline {
         Some(program) => (Product::Zebu, with_zebu(program)?),
-        None if etcd.is_some() => (Product::Zebu, workspace.clone()),
+        None if etcd.is_some() || options.parts == [Part::Commands] => (Product::Zebu, workspace.clone()),
         None => {
             check_java(workspace, java)?;
             (Product::Java(java), workspace.clone())
@@ -470,27 +475,18 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     if options.parts.contains(&Part::RoundTrips) {
         check_java(workspace, java)?;
     }
-    let needs_zebu = [Part::Stalls, Part::Observers, Part::RoundTrips];
+    let needs_zebu = [Part::Stalls, Part::Observers, Part::RoundTrips, Part::Commands];
     let needs_zebu = needs_zebu.iter().any(|part| options.parts.contains(part));
     if needs_zebu && options.contender != Contender::Zebu {
-        bail!("the parts stalls, observers and round-trips measure only zebu");
+        bail!("the parts stalls, observers, round-trips and commands measure only zebu");
     }
     let contender = match options.contender {
         Contender::Zebu => Product::Zebu,
         Contender::Java => Product::Java(java),
     };
-    let mut build = Command::new(cargo::program());
-    build.args(["build", "--release", "--locked", "--package", "zebu-bench"]);
-    if contender == Product::Zebu && options.zebu.is_none() {
-        build.args(["--package", "zebu-cli"]);
-    }
-    let status = build
-        .current_dir(workspace.root())
-        .status()
-        .context("cannot start cargo")?;
-    if !status.success() {
-        bail!("the release build failed");
-    }
+    let generator = (options.parts != [Part::Commands]).then_some("zebu-bench");
+    let zebu = (contender == Product::Zebu && options.zebu.is_none()).then_some("zebu-cli");
+    build(workspace, &Vec::from_iter(generator.into_iter().chain(zebu)))?;
     Ok(Bench {
         workspaces: [baseline_workspace, contender_workspace],
         generator: Generator::new(workspace.target().join("release/zebu-bench")),
@@ -503,6 +499,22 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
         only: options.only.clone(),
         linearizable_reads: options.linearizable_reads,
     })
+}
+
+fn build(workspace: &Workspace, packages: &[&str]) -> Result<()> {
+    if packages.is_empty() {
+        return Ok(());
+    }
+    let status = Command::new(cargo::program())
+        .args(["build", "--release", "--locked"])
+        .args(packages.iter().flat_map(|package| ["--package", package]))
+        .current_dir(workspace.root())
+        .status()
+        .context("cannot start cargo")?;
+    if !status.success() {
+        bail!("the release build failed");
+    }
+    Ok(())
 }
 
 /// Prepares etcd if it is the baseline of this run.
