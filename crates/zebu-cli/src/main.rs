@@ -95,11 +95,10 @@ fn main() -> ExitCode {
 }
 
 fn parse() -> Result<Command, clap::Error> {
-    let program = Cli::command();
-    // The second parser needs only the command that is named, which is always the first word.
-    let named = std::env::args_os()
-        .nth(1)
-        .and_then(|name| program.find_subcommand(name).cloned());
+    // The command is always the first word.
+    let name = std::env::args_os().nth(1).unwrap_or_default();
+    let program = parser_with(&name.to_string_lossy());
+    let named = program.find_subcommand(name).cloned();
     let matches = program.try_get_matches().map_err(with_layout)?;
     arguments::check(clap::Command::new("zebu").subcommands(named), std::env::args_os())?;
     let mut levels = std::iter::successors(Some(&matches), |level| Some(level.subcommand()?.1));
@@ -107,6 +106,19 @@ fn parse() -> Result<Command, clap::Error> {
         json::request();
     }
     Ok(Cli::from_arg_matches(&matches)?.command)
+}
+
+/// Returns a parser that knows the command `name`. Building the parser of all commands would be half the work of those
+/// that scripts call in a loop.
+fn parser_with(name: &str) -> clap::Command {
+    let program = clap::Command::new("zebu");
+    if nodes::Command::has_subcommand(name) {
+        nodes::Command::augment_subcommands(program)
+    } else if scripting::Command::has_subcommand(name) {
+        scripting::Command::augment_subcommands(program)
+    } else {
+        Cli::command()
+    }
 }
 
 /// Replaces a page of the help with the one that is laid out. The layout takes longer than most commands, so it is made
