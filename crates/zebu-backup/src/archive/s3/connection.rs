@@ -16,6 +16,7 @@ use super::failure::{Failure, Refusal};
 use super::proxy;
 use super::settings::Settings;
 use super::tls::Tls;
+use crate::archive::downloads::AT_ONCE;
 
 /// Leaves a resolver the time to ask its second and third server.
 const RESOLVE_MAX: Duration = Duration::from_secs(15);
@@ -51,6 +52,7 @@ impl Connection {
             .http_status_as_error(false)
             // A store must not be able to send the backup to another address.
             .max_redirects(0)
+            .max_idle_connections_per_host(AT_ONCE)
             .user_agent(concat!("zebu/", env!("CARGO_PKG_VERSION")))
             .timeout_resolve(Some(RESOLVE_MAX))
             .timeout_connect(Some(CONNECT_MAX))

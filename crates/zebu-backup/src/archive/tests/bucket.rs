@@ -18,6 +18,9 @@ pub(super) struct Bucket(Mutex<Contents>);
 struct Contents {
     objects: BTreeMap<String, Vec<u8>>,
     downloads: Vec<String>,
+    /// How many downloads were begun by the thread of the test, which waits for each.
+    waits: usize,
+    unreadable: Option<&'static str>,
     /// Uploads fail while the objects have this many bytes.
     full_at: Option<usize>,
     refuses_downloads: bool,
@@ -64,9 +67,10 @@ impl Objects for Bucket {
     fn copy(&self, key: &str, mut to: &File, _: &dyn Fn(u64)) -> Result<(), ArchiveError> {
         let mut contents = self.contents();
         assert_eq!(to.metadata().unwrap().nlink(), 0, "a kill would leave the copy behind");
-        if contents.refuses_downloads {
+        if contents.refuses_downloads || contents.unreadable.is_some_and(|name| key.ends_with(name)) {
             return Err(refusal(key));
         }
+        contents.waits += usize::from(std::thread::current().name().is_some());
         contents.downloads.push(key.to_owned());
         to.write_all(&contents.objects[key]).map_err(ArchiveError::Temporary)
     }
@@ -158,6 +162,27 @@ fn restore_downloads_one_snapshot_and_its_log_into_files_without_a_name() {
         downloads.len(),
         "{downloads:?}"
     );
+}
+
+#[test]
+fn logs_are_downloaded_together_and_fail_only_when_they_are_read() {
+    let bucket = Arc::<Bucket>::default();
+    let mut script = Script::in_bucket(bucket.clone(), i64::MIN);
+    script.snapshot();
+    for _ in 0..20 {
+        script.write(1).commit().writer.end_log_file();
+    }
+    assert_eq!(script.load(Moment::Latest).unwrap().tree.last_zxid(), Zxid(20));
+    let downloads = bucket.contents().downloads.len();
+    assert_eq!((downloads, bucket.contents().waits), (1 + 20, 1 + 3));
+
+    bucket.contents().unreadable = Some("/log.3");
+    let archive = script.writer.archive();
+    let files = archive
+        .files(&archive.parts()[0], archive.disk(Arc::new(|_| ())))
+        .unwrap();
+    let opened = [0, 1, 2, 3].map(|index| files.disk.open(&files.logs[index].path).is_ok());
+    assert_eq!(opened, [true, true, false, true]);
 }
 
 #[test]
