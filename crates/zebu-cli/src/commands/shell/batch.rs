@@ -107,7 +107,7 @@ struct ShortLines<R> {
 impl<R: Read> Read for ShortLines<R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let count = self.input.read(buffer)?;
-        let last = buffer[..count].iter().rposition(|byte| b"\r\n".contains(byte));
+        let last = memchr::memrchr2(b'\r', b'\n', &buffer[..count]);
         self.bytes = last.map_or(self.bytes + count, |at| count - at);
         match self.bytes > self.bytes_max {
             true => Err(io::Error::other(format!(
