@@ -22,8 +22,10 @@ const NEAR: Load = Load {
 /// Each such time in a round trip adds [`NEAR`] to the window once more, because those requests are on the wire.
 const TIME_PER_WINDOW: Duration = Duration::from_millis(4);
 const WINDOWS_MAX: usize = 4;
-/// What a value of unknown size counts as. A Java server holds all replies in its heap until they are read.
-const UNKNOWN_VALUE_BYTES: usize = 32 << 10;
+/// What a value of unknown size counts as: the most at first, and less after each smaller one. A Java server holds all replies
+/// in its heap until they are read.
+const UNKNOWN_VALUE_BYTES_MAX: usize = 1 << 20;
+const UNKNOWN_VALUE_BYTES_MIN: usize = 32 << 10;
 /// How often one request is sent. A request that is too large for a Java server loses every connection.
 const ATTEMPTS_MAX: u32 = 5;
 
@@ -43,6 +45,7 @@ struct Flight<T> {
     /// `None` until the request is sent, and an error if it cannot be.
     ticket: Option<Result<Ticket, ClientError>>,
     reply_bytes: usize,
+    is_unknown_value: bool,
 }
 
 impl<T> Flight<T> {
@@ -66,6 +69,7 @@ pub struct Pipeline<T> {
     windows: usize,
     /// A moving average of the sizes of the replies.
     usual_reply_bytes: usize,
+    unknown_value_bytes: usize,
     /// The connection of the requests in flight. Later ones must not overtake them on another.
     connection: Option<ConnectionNumber>,
     /// Why no more is sent until the queue is empty.
@@ -85,6 +89,7 @@ impl<T> Pipeline<T> {
             load: Load::default(),
             windows: windows(&client.session),
             usual_reply_bytes: 0,
+            unknown_value_bytes: UNKNOWN_VALUE_BYTES_MAX,
             connection: None,
             failure: None,
         }
@@ -127,12 +132,13 @@ impl<T> Pipeline<T> {
                 Err(error) => (None, Some(Err(error))),
             },
         };
-        let unknown = matches!(request, Request::GetData { .. }).then_some(UNKNOWN_VALUE_BYTES);
+        let unknown = matches!(request, Request::GetData { .. }).then_some(self.unknown_value_bytes);
         let flight = Flight {
             tag,
             packet,
             ticket,
             reply_bytes: reply_bytes.or(unknown).unwrap_or(0).max(self.usual_reply_bytes),
+            is_unknown_value: reply_bytes.is_none() && unknown.is_some(),
         };
         self.load.requests += 1;
         self.load.request_bytes += flight.request_bytes();
@@ -161,7 +167,11 @@ impl<T> Pipeline<T> {
         };
         let flight = self.flights.pop_front()?;
         self.forget(&flight);
-        self.usual_reply_bytes = (7 * self.usual_reply_bytes + reply.as_ref().map_or(0, Vec::len)) / 8;
+        let bytes = reply.as_ref().map_or(0, Vec::len);
+        self.usual_reply_bytes = (7 * self.usual_reply_bytes + bytes) / 8;
+        if flight.is_unknown_value {
+            self.unknown_value_bytes = (self.unknown_value_bytes / 4).max(bytes).max(UNKNOWN_VALUE_BYTES_MIN);
+        }
         Some((flight.tag, reply))
     }
 

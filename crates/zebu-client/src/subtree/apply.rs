@@ -125,6 +125,7 @@ impl Plan {
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Summary, SubtreeError> {
         let mut reached = 0;
+        self.uses_links = self.may_chain(client);
         let result = self
             .set_working_acls(client, 0..self.items.len(), is_stopped)
             .and_then(|()| self.write(client, self.steps(), &mut reached, progress, is_stopped))

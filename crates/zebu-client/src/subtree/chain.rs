@@ -11,7 +11,7 @@ use zebu_proto::client::{MultiOp, MultiRequest, Request};
 use super::apply::{Step, Written};
 use super::{Action, Plan, txn};
 use crate::client::bulk::{TxnFailure, txn_outcome};
-use crate::{Client, ClientError, Pipeline};
+use crate::{Client, ClientError, Pipeline, QuotaTops};
 
 /// The steps of one transaction.
 struct Batch {
@@ -23,6 +23,14 @@ struct Batch {
 pub(super) type Failed = (Vec<Step>, TxnFailure);
 
 impl Plan {
+    /// Returns whether the plan has enough transactions for a chain, and no quota that a chain could overrun.
+    pub(super) fn may_chain(&self, client: &Client) -> bool {
+        let writes = (0..self.items.len()).filter(|index| self.items[*index].action == Action::Create);
+        let is_long = writes.map(|index| self.bytes(Step::Write(index))).sum::<usize>() > 2 * txn::BYTES_MAX;
+        let root = self.items.get(self.ancestors).filter(|_| is_long);
+        root.is_some_and(|root| !QuotaTops::read(client).may_cover(&root.node.path))
+    }
+
     /// Carries out `first`, and as many transactions from the queue as `may_follow` and the links allow. Steps that have
     /// surely not been carried out go back into the queue, except those that are returned with their failure.
     pub(super) fn commit(

@@ -90,7 +90,7 @@ pub struct Plan {
     pub(super) written: Written,
     /// True until the leader refuses a condition, or one transaction keeps failing as a whole.
     pub(super) uses_conditions: bool,
-    /// True until the server refuses the link of a [chain](super::chain).
+    /// Whether transactions may form [chains](super::chain). False again once the server refuses a link.
     pub(super) uses_links: bool,
 }
 
@@ -234,7 +234,7 @@ impl Plan {
             earlier_loan: None,
             written: Written::Nothing,
             uses_conditions: true,
-            uses_links: true,
+            uses_links: false,
         };
         client.catch_up()?;
         plan.compare(client, progress)?;

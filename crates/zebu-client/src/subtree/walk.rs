@@ -10,7 +10,8 @@ use super::SubtreeError;
 use crate::client::bulk::{self, Answer};
 use crate::{Client, ClientError, Pipeline, child_path};
 
-/// How many of the next nodes may be read before their turn, and how much memory their lists of children may take.
+/// How many of the next nodes may be read before their turn, and after how much memory for their children no more
+/// are asked for.
 const AHEAD: usize = 4096;
 const AHEAD_BYTES_MAX: usize = 2 << 20;
 
@@ -148,18 +149,13 @@ impl<'a> Walk<'a> {
 
     /// Reads the unread nodes from the last slot backwards, until enough is held. The entries lack their places.
     fn read(&self, slots: &[Slot]) -> Result<Vec<Result<Box<Entry>, ClientError>>, ClientError> {
-        let (mut held_bytes, mut paths) = (0, Vec::new());
-        for slot in slots.iter().rev() {
-            match slot {
-                Slot::Unread(place) => paths.push(place.path.as_str()),
-                Slot::Read(entry) => held_bytes += entry.bytes(),
-            }
-        }
-        let held_bytes = Cell::new(held_bytes);
-        let wanted = (0..)
-            .zip(paths)
-            .take_while(|(index, _)| *index == 0 || held_bytes.get() < AHEAD_BYTES_MAX);
-        let mut answers = (self.client).answers(wanted.flat_map(|(_, path)| requests(path, self.reads)));
+        let paths = slots.iter().rev().filter_map(|slot| match slot {
+            Slot::Unread(place) => Some(place.path.as_str()),
+            Slot::Read(_) => None,
+        });
+        let held_bytes = Cell::new(0);
+        let wanted = paths.take_while(|_| held_bytes.get() < AHEAD_BYTES_MAX);
+        let mut answers = (self.client).answers(wanted.flat_map(|path| requests(path, self.reads)));
         let mut entries = Vec::new();
         while let Some(children) = answers.next().transpose()? {
             let mut next = |is_requested: bool| is_requested.then(|| answers.next()).flatten().transpose();

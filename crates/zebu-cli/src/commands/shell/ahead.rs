@@ -3,9 +3,11 @@
 //! Results and errors appear in the order of the lines. A script stops if its output fails, so a write is not sent before the
 //! reads above it have been printed: it may destroy what they read. That also lets a read be repeated after a lost connection.
 
+use std::collections::HashSet;
 use std::process::ExitCode;
 
-use zebu_client::{ClientError, Pipeline};
+use zebu_client::{ClientError, Pipeline, QuotaTops};
+use zebu_proto::path;
 
 use super::command::{Command, Parsed};
 use super::context::Context;
@@ -17,8 +19,8 @@ use super::{report, words, zk_cli};
 use crate::common::interrupt::{self, Deferral};
 use crate::common::json::note;
 
-/// A longer line runs alone. A Java server closes the connection if a request is too large, and its neighbours would be lost.
-const LINE_BYTES_MAX: usize = 128 << 10;
+/// A line of this length fits into any useful `jute.maxbuffer`.
+const SHORT_LINE_BYTES: usize = 1024;
 
 /// A command whose request is in the pipeline.
 struct Queued {
@@ -31,6 +33,8 @@ struct Window {
     pipeline: Pipeline<Queued>,
     /// Whether a result must be printed before the next write is sent.
     holds_writes: bool,
+    /// The znodes that get a new ACL. Until that is committed, a Java server checks writes against the old one.
+    reprotected: HashSet<String>,
     /// After Ctrl-C, the writes in flight still report their results.
     deferral: Option<Deferral>,
 }
@@ -42,6 +46,10 @@ pub(super) struct Runner<'a> {
     window: Option<Window>,
     /// Whether a command has tried the output.
     has_printed: bool,
+    /// A longer line runs alone. A Java server closes the connection if a request is too large, and its neighbours would be lost.
+    accepted_line_bytes: usize,
+    /// Read when first needed, and again after each command that may have changed a quota.
+    quotas: Option<QuotaTops>,
     last_code: u8,
     has_failed: bool,
 }
@@ -53,6 +61,8 @@ impl<'a> Runner<'a> {
             sink,
             window: None,
             has_printed: false,
+            accepted_line_bytes: SHORT_LINE_BYTES,
+            quotas: None,
             last_code: 0,
             has_failed: false,
         }
@@ -69,18 +79,25 @@ impl<'a> Runner<'a> {
         let Some(parsed) = self.parse_if_simple(line) else {
             self.catch_up()?;
             let result = self.context.run_line(line, &mut self.sink);
+            if result.is_ok() {
+                self.accepted_line_bytes = self.accepted_line_bytes.max(line.len());
+            }
+            self.quotas = None;
             return self.account(result);
         };
-        let is_write = single::is_write(&parsed.command);
-        while let Some(window) = &self.window
-            && (is_write && window.holds_writes || !window.pipeline.has_room() || interrupt::is_pending())
-        {
+        let target = single::written_path(&parsed.command).map(|path| self.context.chroot().full(path));
+        let is_write = target.is_some();
+        if target.as_ref().is_some_and(|path| self.must_wait(path)) {
+            self.catch_up()?;
+        }
+        while (self.window.as_ref()).is_some_and(|window| !window.pipeline.has_room() || interrupt::is_pending()) {
             self.finish_oldest()?;
         }
         let client = self.context.client()?;
         let window = self.window.get_or_insert_with(|| Window {
             pipeline: Pipeline::new(client),
             holds_writes: false,
+            reprotected: HashSet::new(),
             deferral: None,
         });
         if is_write && !window.pipeline.is_empty() {
@@ -89,6 +106,7 @@ impl<'a> Runner<'a> {
         let prints = self.sink.format() == Format::Json || !is_silent(&parsed.command);
         window.holds_writes |= !is_write || prints && !self.has_printed;
         self.has_printed |= prints;
+        (window.reprotected).extend(target.filter(|_| matches!(parsed.command, Command::SetAcl { .. })));
         let command = parsed.command.clone();
         if let Some(request) = single::request(&command, self.context.chroot()) {
             window.pipeline.push(Queued { line_number, parsed }, &request);
@@ -122,10 +140,24 @@ impl<'a> Runner<'a> {
         })
     }
 
+    /// Returns whether a write to this znode could have another result if it did not wait for the outstanding ones.
+    fn must_wait(&mut self, path: &str) -> bool {
+        let (Some(window), Ok(client)) = (&self.window, self.context.client()) else {
+            return false;
+        };
+        let is_reprotected = |path| window.reprotected.contains(path);
+        window.holds_writes
+            || [path, path::event_parent(path)].into_iter().any(is_reprotected)
+            || self
+                .quotas
+                .get_or_insert_with(|| QuotaTops::read(client))
+                .may_cover(path)
+    }
+
     /// Returns a command that may be sent ahead. With a watch, events would appear at other places among the results.
     fn parse_if_simple(&self, line: &[u8]) -> Option<Parsed> {
         let (format, client) = (self.sink.format(), self.context.client().ok()?);
-        if format == Format::ZkCli || line.len() > LINE_BYTES_MAX || client.has_watches() {
+        if format == Format::ZkCli || line.len() > self.accepted_line_bytes || client.has_watches() {
             return None;
         }
         let parsed = Command::read(&words::split(line).ok()?, format.surplus()).ok()??;
@@ -138,7 +170,7 @@ impl<'a> Runner<'a> {
     }
 
     fn finish_oldest(&mut self) -> Result<(), ShellError> {
-        let Some(Window { pipeline, .. }) = &mut self.window else {
+        let Some(Window { pipeline, deferral, .. }) = &mut self.window else {
             return Ok(());
         };
         if interrupt::is_pending() {
@@ -146,9 +178,11 @@ impl<'a> Runner<'a> {
         }
         if let Some((Queued { line_number, parsed }, reply)) = pipeline.pop() {
             let is_write = single::is_write(&parsed.command);
+            // Only reads can follow a read.
+            deferral.take_if(|_| !is_write);
             let reply = match reply {
                 Err(ClientError::NotConnected(_)) => None,
-                Err(ClientError::ConnectionLost(loss)) if loss.may_pass() && !is_write => None,
+                Err(ClientError::ConnectionLost(_)) if !is_write => None,
                 reply => Some(reply),
             };
             if is_write && matches!(&reply, Some(Err(error)) if error.is_in_doubt()) {

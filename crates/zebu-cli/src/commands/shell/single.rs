@@ -82,10 +82,18 @@ pub(super) fn request<'c>(command: &'c Command, chroot: &Chroot) -> Option<Reque
 
 /// Returns whether the command's [`request`] may change the tree, and so must not be repeated.
 pub(super) const fn is_write(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Create(_) | Command::Delete { .. } | Command::Set { .. } | Command::SetAcl { .. }
-    )
+    written_path(command).is_some()
+}
+
+/// Returns the znode that the command's [`request`] changes.
+pub(super) const fn written_path(command: &Command) -> Option<&NodePath> {
+    match command {
+        Command::Create(Create { path, .. })
+        | Command::Delete { path, .. }
+        | Command::Set { path, .. }
+        | Command::SetAcl { path, .. } => Some(path),
+        _ => None,
+    }
 }
 
 /// Returns the result of a command that has a [`request`].

@@ -145,7 +145,7 @@ pub(crate) fn hide_extensions(request: &mut [u8]) {
 }
 
 /// Reads a frame, with its length.
-fn frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+pub(super) fn frame(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let mut frame = vec![0; 4 + u32::from_be_bytes(length) as usize];

@@ -4,8 +4,11 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::process::Stdio;
+use std::net::{TcpListener, TcpStream};
+use std::process::{Output, Stdio};
+use std::thread;
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::Signal;
 use zebu_testkit::client::{Acl, Op, Session};
 
@@ -15,6 +18,11 @@ use crate::serving::Serving;
 use crate::terminal::Terminal;
 
 const PLACES: u64 = 6;
+/// What a command writes in one call arrives within this time.
+const QUIET: Timespec = Timespec {
+    tv_sec: 0,
+    tv_nsec: 5_000_000,
+};
 
 const fn loss(is_delivered: bool) -> Fault {
     Fault::Loss {
@@ -260,4 +268,102 @@ fn replies_do_not_pile_up_behind_a_slow_reader() {
         let bytes = terminal.ok(&format!("(ulimit -d 40000; zebu shell {command}) | (sleep 0.3; wc -l)"));
         assert!(bytes.trim().parse::<u32>().unwrap() >= 60, "{command}");
     }
+}
+
+/// Runs a line against a relay that answers only when the command has stopped sending, and returns the command's output with
+/// the opcodes of each round trip. So a command that waits for each reply shows as many rounds as requests.
+fn rounds(server: &Serving, terminal: &Terminal, line: &str) -> (Output, Vec<Vec<i32>>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let mut command = terminal.command(line);
+    command.env("ZEBU_SERVER", listener.local_addr().unwrap().to_string());
+    thread::scope(|scope| {
+        let output = scope.spawn(|| command.output().unwrap());
+        let (mut client, mut real) = (
+            listener.accept().unwrap().0,
+            TcpStream::connect(server.address()).unwrap(),
+        );
+        let mut rounds = Vec::new();
+        while let Ok(first) = relay::frame(&mut client) {
+            let mut requests = vec![first];
+            while poll(&mut [PollFd::new(&client, PollFlags::IN)], Some(&QUIET)).unwrap() > 0
+                && let Ok(request) = relay::frame(&mut client)
+            {
+                requests.push(request);
+            }
+            real.write_all(&requests.concat()).unwrap();
+            let replies = Vec::from_iter(requests.iter().map_while(|_| relay::frame(&mut real).ok()));
+            client.write_all(&replies.concat()).unwrap();
+            let op = |request: &Vec<u8>| i32::from_be_bytes(request[8..12].try_into().unwrap());
+            rounds.push(Vec::from_iter(requests.iter().map(op)));
+        }
+        (output.join().unwrap(), rounds)
+    })
+}
+
+#[test]
+fn write_waits_where_the_one_before_it_decides_its_result() {
+    const WRITES: [i32; 4] = [1, 2, 5, 7];
+    let (server, terminal) = start_without_fsync();
+    terminal.ok("zebu put /a/b 1 && zebu put /quota/b 1 && zebu shell setquota -N 9 /quota");
+    let long = format!("set /a 1\nset /a {0}\nset /a {0}\nset /a {0}", "v".repeat(2000));
+    for (script, together) in [
+        ("set /a 1\nset /a/b 1\nsetAcl /a world:anyone:cdrwa", &[3][..]),
+        ("setAcl /a world:anyone:cdrwa\nset /a 1", &[1, 1]),
+        ("setAcl /a world:anyone:cdrwa\ndelete /a/b", &[1, 1]),
+        ("set /quota 1\nset /quota/b 1", &[1, 1]),
+        (&long, &[1, 1, 2]),
+    ] {
+        terminal.write("script", format!("{script}\n"));
+        let (output, rounds) = rounds(&server, &terminal, "zebu shell <script");
+        let writes = rounds[1..]
+            .iter()
+            .map(|ops| ops.iter().filter(|op| WRITES.contains(op)).count());
+        assert!(output.status.success(), "{output:?}");
+        assert_eq!(Vec::from_iter(writes.filter(|count| *count > 0)), together, "{script}");
+    }
+}
+
+#[test]
+fn copy_exceeds_a_hard_quota_by_one_transaction_at_most() {
+    let (server, terminal) = start_without_fsync();
+    let creates = family("/source")
+        .into_iter()
+        .map(|path| Op::create(path, [b'v'; 70_000]));
+    session(&server).must(&Op::Multi(creates.collect())).unwrap();
+    terminal.ok("zebu put /quota 1 && zebu shell setquota -N 99 /quota");
+    let most_in_flight = |target: &str| {
+        let (_, rounds) = rounds(&server, &terminal, &format!("zebu shell cp /source {target}"));
+        let transactions = rounds[1..].iter().map(|ops| ops.iter().filter(|op| **op == 14).count());
+        transactions.max().unwrap()
+    };
+    assert!(most_in_flight("/free") > 1);
+    assert_eq!(most_in_flight("/quota/copy"), 1);
+}
+
+#[test]
+fn walk_keeps_its_pace_before_a_znode_with_very_many_children() {
+    let (server, terminal) = start_without_fsync();
+    let mut session = session(&server);
+    let narrow = (0..300).map(|number| format!("/a/b/{number}"));
+    let wide = (0..17_000).map(|number| format!("/z/{number}"));
+    let paths = ["/a", "/a/b", "/z"]
+        .map(String::from)
+        .into_iter()
+        .chain(narrow)
+        .chain(wide);
+    for creates in Vec::from_iter(paths.map(|path| Op::create(path, ""))).chunks(5000) {
+        session.must(&Op::Multi(creates.to_vec())).unwrap();
+    }
+    let (output, rounds) = rounds(&server, &terminal, "zebu ls -r / | wc -l");
+    assert!(output.status.success(), "{output:?}");
+    let alone = rounds.iter().filter(|ops| ops.len() == 1).count();
+    assert!(alone < 100, "{alone} requests took a round trip each");
+}
+
+#[test]
+fn reply_above_the_limit_fails_only_its_own_command() {
+    let (_server, terminal) = start_without_fsync();
+    terminal.ok("head -c 9000 /dev/zero | zebu put /large && zebu put /small 1");
+    terminal.write("script", "get /large\nget /small\nget /small\n");
+    assert_eq!(terminal.run("zebu shell --max-frame 2000 <script").stdout, b"1\n1\n");
 }

@@ -84,6 +84,6 @@ fn window_is_bounded_by_count_by_requests_and_by_replies() {
     };
     assert!(fitting(&delete(0), None) < Some(250), "a Java follower's throttle");
     assert!(fitting(&Request::SetData { path, data, version: 0 }, None) < Some(70));
-    assert!(fitting(&get, None) < Some(70));
+    assert!(fitting(&get, None) < Some(3));
     assert!(fitting(&get, Some(1_000_000)) < Some(3));
 }
