@@ -4,6 +4,7 @@ import queue
 import socket
 import struct
 import threading
+from collections.abc import Callable
 
 CREATE, DELETE, GET_DATA, SET_DATA, SET_ACL, SYNC, PING, CLOSE, AUTH, ADD_WATCH = 1, 2, 4, 5, 7, 9, 11, -11, 100, 106
 EPHEMERAL_SEQUENTIAL = 3
@@ -27,6 +28,7 @@ class Client:
         self.session = hex(struct.unpack_from(">Q", self.frame(), 8)[0])
         self.xid = 0
         self.events: list[str] = []
+        self.on_event: Callable[[str], None] = lambda _path: None
         self.replies: queue.Queue[bytes] = queue.Queue()
         self.ended = threading.Event()
         self.sending = threading.Lock()
@@ -45,7 +47,8 @@ class Client:
             while frame := self.frame():
                 (xid,) = struct.unpack_from(">i", frame)
                 if xid == EVENT_XID:
-                    self.events.append(frame[28:].decode())
+                    self.events.append(path := frame[28:].decode())
+                    self.on_event(path)
                 elif xid != PING_XID:
                     self.replies.put(frame)
         except ConnectionError:

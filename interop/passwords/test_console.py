@@ -1,5 +1,7 @@
 """Known users work in the console from another machine, in both browsers, while users and the leader change."""
 
+import threading
+
 import browser as chromium
 import marionette
 import pytest
@@ -8,7 +10,7 @@ from client import Client
 from daily import SUPERUSER, attach_folder, choose, node
 from editing import IS_LOGGED_OUT, Visit
 from truth import DIALOG_PROBLEM, FIRST_PATH, as_superuser, reading
-from waiting import PATIENCE_SECONDS, until
+from waiting import PATIENCE_SECONDS
 
 from site_of_test import JAAS, LOGIN, REQUIRED, SPARE_PORT
 
@@ -99,16 +101,25 @@ def confirm_through_an_election(site, visit, action, target):
     """Kills the leader after the first write, and expects the dialog to report the whole work as done."""
     visit.browser.wait("there is a preview", "document.querySelector('dialog .review:not([hidden])')", PATIENCE_SECONDS)
     leader = site.ensemble.leader()
-    visit.client.take_events()
+    killed = threading.Event()
+
+    # The whole work can be shorter than a round trip to the browser, so the client's own thread acts.
+    def kill_at_the_first_write(path):
+        if path == target and not killed.is_set():
+            site.ensemble.kill(leader)
+            killed.set()
+
+    visit.client.on_event = kill_at_the_first_write
     visit.press(action)
-    until("the work begins", lambda: target in visit.client.events)
-    site.ensemble.kill(leader)
-    assert sum(path.startswith(f"{target}/") for path in visit.client.events) < FILES, "the election came too late"
+    assert killed.wait(PATIENCE_SECONDS)
     visit.browser.wait("the work has ended", "document.querySelector('dialog form:not([inert])')", PATIENCE_SECONDS)
     visit.sees("dialog", f"Znodes of {target}: {FILES + 1} created")
     visit.press("Close")
     visit.arrives(target)
     site.revive()
+    epochs = {int(node(visit, f"{target}/{number}")["stat"]["czxid"], 16) >> 32 for number in range(FILES)}
+    first = int(node(visit, target)["stat"]["czxid"], 16) >> 32
+    assert max(epochs) > first, "the election came too late"
     client = Client(visit.port, login=LOGIN)
     assert all(client.get(f"{target}/{number}") == b"x" * FILE_BYTES for number in range(FILES))
     client.close()
