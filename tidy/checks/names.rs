@@ -41,7 +41,15 @@ const PREFIXES: [&str; 8] = [
     "zookeeper_",
     "zebu_backup_",
 ];
-const SUFFIXES: [&str; 3] = ["", "_condition", "Path"];
+const SUFFIXES: [&str; 7] = [
+    "",
+    "_condition",
+    "Path",
+    ".location",
+    ".password",
+    ".passwordPath",
+    ".type",
+];
 /// A name with one of these endings is a file.
 const FILES: &str = "cnf com conf deb gz html json log pem py rpm tgz yaml yml";
 

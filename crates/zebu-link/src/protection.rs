@@ -27,7 +27,7 @@ use tokio::time::timeout;
 use zebu_config::Config;
 use zebu_proto::Sid;
 use zebu_proto::quorum::HostPort;
-use zebu_tls::{ClientAuth, Mismatch, PeerCertificate, TlsContext, TlsError, Use, looks_like_tls};
+use zebu_tls::{Mismatch, PeerCertificate, TlsContext, TlsError, UnfitKey, Use, looks_like_tls};
 
 use self::host_names::{Newcomers, own_hosts};
 use crate::authentication::{Authentication, AuthenticationError, Unauthenticated};
@@ -152,12 +152,12 @@ impl Unprotected {
 /// # Errors
 /// If a key, certificate or password file is unusable.
 pub fn check_files(config: &Config) -> Result<(), SetupError> {
-    tls_context(config)?;
+    tls_context(config, Use::Both)?;
     Authentication::check_file(config).map_err(|error| unusable_sasl(&error))
 }
 
 /// Reads the keys and certificates. Returns `None` if no connection between servers can use TLS.
-fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
+fn tls_context(config: &Config, purpose: Use) -> Result<Option<TlsContext>, SetupError> {
     let tls = &config.ensemble.tls;
     let lacks_key = !tls.enabled && tls.settings.key_store.is_none();
     if tls.port_unification && lacks_key {
@@ -168,13 +168,14 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
     if !tls.accepts_tls() || lacks_key {
         return Ok(None);
     }
-    let context = TlsContext::new(tls.settings.clone(), Use::Both)
+    let context = TlsContext::new(tls.settings.clone(), purpose)
         .map_err(|error| SetupError::Settings(format!("TLS between servers (sslQuorum): {error}")))?
         .with_own_hosts(own_hosts(config));
     // In a rolling change to `need`, such a member could still join the others, and the quorum would end with the last restart.
-    let is_asked_for = tls.enabled && tls.settings.client_auth != ClientAuth::None;
-    if is_asked_for && config.ensemble.membership.members.len() > 1 && context.is_only_for_serving() {
-        return Err(SetupError::Settings(ONLY_FOR_SERVING.to_owned()));
+    let refused = context.unfit_keys().into_iter().find(UnfitKey::is_refused_as_client);
+    if let Some(unfit) = refused.filter(|_| tls.enabled && config.ensemble.membership.members.len() > 1) {
+        let text = format!("TLS between servers (sslQuorum): {unfit}. {ONLY_FOR_SERVING}");
+        return Err(SetupError::Settings(text));
     }
     let names = context.host_names();
     if config.is_distributed() && [names.of_servers, names.of_clients].contains(&Mismatch::Logged) {
@@ -186,9 +187,10 @@ fn tls_context(config: &Config) -> Result<Option<TlsContext>, SetupError> {
     Ok(Some(context))
 }
 
-const ONLY_FOR_SERVING: &str = "TLS between servers (sslQuorum): the certificate in ssl.quorum.keyStore.location cannot serve as a \
-    client's, so members with these settings would refuse each other. Issue it with the extended key usages serverAuth and clientAuth. \
-    Or let servers join without a certificate: ssl.quorum.clientAuth=none, or tls.quorum.auth=none in the chart";
+const ONLY_FOR_SERVING: &str = "Members with these settings would refuse each other. Issue the certificate with the extended \
+    key usages serverAuth and clientAuth, or name a second one in ssl.quorum.client.keyStore.location, and its authority in \
+    ssl.quorum.server.trustStore.location. Or let servers join without a certificate: ssl.quorum.clientAuth=none, or \
+    tls.quorum.auth=none in the chart";
 
 /// Adds the remedy to an error about a certificate for another name.
 fn with_remedy(error: TlsError) -> TlsError {
@@ -213,7 +215,26 @@ impl Protection {
     /// # Errors
     /// If a key, certificate or password file is unusable.
     pub fn new(config: &Config, prepare: fn(&mut Builder) -> &mut Builder) -> Result<Self, SetupError> {
-        let tls = match tls_context(config)?.inspect(TlsContext::fetch_lists).map(Arc::new) {
+        Self::with_purpose(config, prepare, Use::Both)
+    }
+
+    /// Like [`Protection::new`], for a program that only connects to servers. Its key need not be a server's.
+    ///
+    /// # Errors
+    /// If a key, certificate or password file is unusable.
+    pub fn for_connecting(config: &Config) -> Result<Self, SetupError> {
+        Self::with_purpose(config, |runtime| runtime, Use::Connect)
+    }
+
+    fn with_purpose(
+        config: &Config,
+        prepare: fn(&mut Builder) -> &mut Builder,
+        purpose: Use,
+    ) -> Result<Self, SetupError> {
+        let tls = match tls_context(config, purpose)?
+            .inspect(TlsContext::fetch_lists)
+            .map(Arc::new)
+        {
             Some(context) => Some(Arc::new(Tls {
                 greeter: Greeter::start(context.clone(), prepare)?,
                 context,

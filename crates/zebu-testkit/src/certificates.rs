@@ -44,6 +44,13 @@ impl Authority {
         })
     }
 
+    /// Issues a certificate that a server cannot use.
+    pub fn issue_for_connecting(&self, name: &str) -> Issued {
+        self.issue_with(name, |params| {
+            params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth]
+        })
+    }
+
     /// Issues a certificate and revokes it. Also returns the path of the revocation list.
     pub fn issue_revoked(&self, name: &str) -> (Issued, PathBuf) {
         let (number, past) = (SerialNumber::from(7), date_time_ymd(2020, 1, 1));
@@ -108,6 +115,12 @@ impl Issued {
     pub fn apply(&self, settings: &mut TlsSettings) {
         settings.key_store = Some(file(&self.key_store));
         settings.trust_store = Some(file(&self.trust_store));
+    }
+
+    /// Sets the stores for the certificates with which members connect to each other.
+    pub fn apply_to_callers(&self, settings: &mut TlsSettings) {
+        settings.client_key_store = Some(file(&self.key_store));
+        settings.server_trust_store = Some(file(&self.trust_store));
     }
 }
 

@@ -1,7 +1,7 @@
 //! The TLS configuration shared by all connections to one kind of port, such as the client port. It holds the private
 //! key, the trusted certificates and the TLS settings.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
 use std::io::{self, Read, Write};
@@ -21,6 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, TlsStream};
 
 use crate::keys::Keys;
 use crate::revocation::{List, Points, Revocation, block_on};
+use crate::roles::{ByRole, UnfitKey};
 use crate::suites::Offer;
 use crate::trust::{Role, Trust, Verifier};
 use crate::{
@@ -60,7 +61,8 @@ impl Use {
 /// Keys, trusted certificates and rules for TLS connections.
 ///
 /// Changed files are reloaded before the next handshake. The key and the trusted certificates are replaced together,
-/// and only if all files are valid. Existing connections stay open.
+/// and only if all files are valid, and the new keys can play the roles that the old ones could. Existing connections
+/// stay open.
 pub struct TlsContext {
     settings: TlsSettings,
     purpose: Use,
@@ -79,10 +81,12 @@ pub struct TlsContext {
 
 /// TLS configurations built from one version of the key and certificate files.
 struct Configs {
-    trust: Option<Arc<Trust>>,
+    /// What judges a peer, by the peer's role.
+    trust: ByRole<Trust>,
     accept: Option<Arc<ServerConfig>>,
     connect: Option<(ClientConfig, Arc<Trust>)>,
-    keys: Option<Arc<Keys>>,
+    /// What this side presents, by its own role.
+    keys: ByRole<Keys>,
 }
 
 impl fmt::Debug for TlsContext {
@@ -112,6 +116,7 @@ impl TlsContext {
             misnamed: Mutex::default(),
         };
         context.report_lifetime();
+        context.report_roles();
         Ok(context)
     }
 
@@ -127,10 +132,10 @@ impl TlsContext {
     /// if its own current certificate for the same role names all its own hosts.
     #[must_use]
     pub fn host_names(&self) -> HostNames {
-        let keys = self.configs.read().keys.clone().filter(|_| !self.own_hosts.is_empty());
+        let configs = self.configs.read().clone();
         let is_named = |role| {
-            keys.as_ref()
-                .is_some_and(|keys| self.own_hosts.iter().all(|host| keys.are_for(role, host)))
+            let keys = configs.keys.get(role).filter(|_| !self.own_hosts.is_empty());
+            keys.is_some_and(|keys| self.own_hosts.iter().all(|host| keys.are_for(role, host)))
         };
         let in_force = |set, role| match set {
             Mismatch::Logged if is_named(role) => Mismatch::Refused,
@@ -142,15 +147,12 @@ impl TlsContext {
         }
     }
 
-    /// Returns whether a peer has presented this server's own certificate, as happens where one server's key store was
+    /// Returns whether a caller has presented this server's own certificate, as happens where one server's key store was
     /// copied to all. Only an explicit setting refuses such a peer: with that key, it could act as this server anyway.
     #[must_use]
     pub fn is_own(&self, certificate: &PeerCertificate) -> bool {
-        self.configs
-            .read()
-            .keys
-            .as_ref()
-            .is_some_and(|keys| keys.contains(certificate.der()))
+        let keys = self.configs.read().keys.client.clone();
+        keys.is_some_and(|keys| keys.contains(certificate.der()))
     }
 
     /// Downloads the revocation lists referenced by the local certificates or the trust store. Call this once before
@@ -196,7 +198,7 @@ impl TlsContext {
         };
         let accepted = TlsAcceptor::from(config).accept(stream).into_fallible().await;
         let mut stream = accepted.map_err(|(error, stream)| (TlsError::Handshake(error), stream))?;
-        if let Some(trust) = &configs.trust {
+        if let Some(trust) = &configs.trust.client {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             if let Err(error) = trust.confirm(certificates, Role::Client).await {
                 // Close the connection without telling the client why it was rejected. The TLS library can send such an
@@ -223,7 +225,10 @@ impl TlsContext {
     ) -> Result<Option<&'a PeerCertificate>, TlsError> {
         let refused = |error: Error| TlsError::Handshake(io::Error::new(io::ErrorKind::InvalidData, error));
         let configs = self.current();
-        match (self.settings.client_auth, configs.trust.as_ref().zip(certificate)) {
+        match (
+            self.settings.client_auth,
+            configs.trust.client.as_ref().zip(certificate),
+        ) {
             (ClientAuth::None, _) | (ClientAuth::Want, None) => Ok(None),
             (ClientAuth::Need, None) => Err(refused(Error::NoCertificatesPresented)),
             (ClientAuth::Want | ClientAuth::Need, Some((trust, certificate))) => {
@@ -236,18 +241,18 @@ impl TlsContext {
         }
     }
 
-    /// Returns whether a peer with the same trust store would accept this side as a server, but not as a client.
+    /// Returns the key stores that cannot play a role which this context needs.
     #[must_use]
-    pub fn is_only_for_serving(&self) -> bool {
-        let configs = self.current();
-        let Some((keys, trust)) = configs.keys.as_ref().zip(configs.trust.as_ref()) else {
-            return false;
-        };
-        let serves_as = |role| {
-            let mut chains = keys.chains().filter_map(<[_]>::split_first);
-            chains.any(|(own, issuers)| trust.check(own, issuers, role, UnixTime::now()).is_ok())
-        };
-        serves_as(Role::Server) && !serves_as(Role::Client)
+    pub fn unfit_keys(&self) -> Vec<UnfitKey> {
+        self.unfit_keys_in(&self.current())
+    }
+
+    fn unfit_keys_in(&self, configs: &Configs) -> Vec<UnfitKey> {
+        // The members of an ensemble usually have the same `clientAuth`.
+        let is_needed = |role: &&Role| **role == Role::Server || self.settings.client_auth != ClientAuth::None;
+        let roles = self.purpose.roles().iter().filter(is_needed);
+        let unfit = roles.filter_map(|&role| UnfitKey::find(configs.keys.get(role)?, role, &configs.trust));
+        unfit.collect()
     }
 
     /// Performs the TLS handshake with a server. `names` lists the server's host names and addresses; if the settings
@@ -264,7 +269,7 @@ impl TlsContext {
             .connect(name, stream)
             .await
             .map_err(TlsError::Handshake)?;
-        if let Some(trust) = self.trust() {
+        if let Some(trust) = self.trust_in_servers() {
             let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
             let confirmed = trust.confirm(certificates, Role::Server).await;
             confirmed.map_err(TlsError::Handshake)?;
@@ -284,7 +289,7 @@ impl TlsContext {
         while connection.is_handshaking() {
             connection.complete_io(socket).map_err(TlsError::Handshake)?;
         }
-        if let Some(trust) = self.trust().filter(|_| self.settings.ocsp) {
+        if let Some(trust) = self.trust_in_servers().filter(|_| self.settings.ocsp) {
             let certificates = connection.peer_certificates().unwrap_or_default();
             let confirmed = block_on(trust.confirm(certificates, Role::Server));
             confirmed.and_then(|confirmed| confirmed).map_err(TlsError::Handshake)?;
@@ -293,8 +298,8 @@ impl TlsContext {
         Ok(Records::new(connection.into()))
     }
 
-    fn trust(&self) -> Option<Arc<Trust>> {
-        self.configs.read().trust.clone()
+    fn trust_in_servers(&self) -> Option<Arc<Trust>> {
+        self.configs.read().trust.server.clone()
     }
 
     /// Returns the TLS configuration and the server name for a handshake. `names` are the server's names and addresses.
@@ -311,6 +316,7 @@ impl TlsContext {
             names: are_names_compared.then(|| names.to_vec()),
             exempt: configs
                 .keys
+                .server
                 .clone()
                 .filter(|_| self.settings.host_names.of_servers == Mismatch::Logged),
         }));
@@ -399,15 +405,29 @@ impl TlsContext {
     }
 
     fn replace(&self) {
-        match Configs::load(&self.settings, self.purpose, self.points.as_ref()) {
+        let loaded = Configs::load(&self.settings, self.purpose, self.points.as_ref());
+        match loaded.and_then(|configs| self.check_successor(configs)) {
             Ok(configs) => {
                 *self.configs.write() = Arc::new(configs);
                 tracing::info!("reloaded the key and trusted certificates because their files changed");
                 self.report_lifetime();
+                self.report_roles();
             }
             Err(error) => {
                 tracing::error!(%error, "the key store or trust store files have changed and cannot be used; new connections use the previous ones");
             }
+        }
+    }
+
+    /// Refuses keys that cannot play a role which the present keys can.
+    fn check_successor(&self, successor: Configs) -> Result<Configs, TlsError> {
+        let known = self.unfit_keys_in(&self.configs.read().clone());
+        let mut unfit = self.unfit_keys_in(&successor).into_iter();
+        match unfit.find(|unfit| known.iter().all(|known| known.role != unfit.role)) {
+            Some(unfit) => Err(TlsError::Unusable(format!(
+                "{unfit}; replace the file again before a restart"
+            ))),
+            None => Ok(successor),
         }
     }
 }
@@ -415,29 +435,47 @@ impl TlsContext {
 impl Configs {
     fn load(settings: &TlsSettings, purpose: Use, points: Option<&Arc<Points>>) -> Result<Self, TlsError> {
         let offer = Offer::new(settings)?;
-        let materials = settings.key_store.as_ref().map(read_keys).transpose()?;
+        let client_key_store = settings.client_key_store.as_ref().filter(|_| purpose != Use::Accept);
+        let server_trust_store = settings.server_trust_store.as_ref().filter(|_| purpose != Use::Connect);
+        let read = |file: &StoreFile| read_keys(file).map(|materials| (file.path.clone(), materials));
+        let common = settings.key_store.as_ref().map(read).transpose()?;
+        let for_connecting = client_key_store.map(read).transpose()?;
         let revocation = match (&settings.crl_file, points) {
             (Some(path), _) => Some(Revocation::File(List::read(path)?)),
             (None, Some(points)) => {
-                points.add(materials.iter().flatten().flat_map(|key| &key.chain));
+                let materials = common
+                    .iter()
+                    .chain(&for_connecting)
+                    .flat_map(|(_, materials)| materials);
+                points.add(materials.flat_map(|key| &key.chain));
                 Some(Revocation::Points(points.clone()))
             }
             (None, None) => None,
         };
-        let trust = match &settings.trust_store {
-            Some(file) => Some(trust(file, revocation, settings.ocsp, &offer)?),
-            None => None,
+        let load_trust = |file| trust(file, revocation.clone(), settings.ocsp, &offer);
+        let in_servers = settings.trust_store.as_ref().map(load_trust).transpose()?;
+        let trust = ByRole {
+            client: server_trust_store.map(load_trust).transpose()?.or(in_servers.clone()),
+            server: in_servers,
         };
-        // The members of an ensemble usually trust the same authorities.
-        let shared_trust = trust.as_ref().filter(|_| purpose == Use::Both);
-        let presumed = shared_trust.map(|trust| trust.hints.clone()).unwrap_or_default();
-        let keys = materials.map(|materials| Keys::new(materials, presumed, &offer.provider).map(Arc::new));
-        let keys = keys.transpose().map_err(|error| unusable(&error))?;
+        let load_keys = |(path, materials), role| {
+            // The members of an ensemble usually trust the same authorities.
+            let shared_trust = trust.get(role).filter(|_| purpose == Use::Both);
+            let presumed = shared_trust.map(|trust| trust.hints.clone()).unwrap_or_default();
+            let keys = Keys::new(path, materials, presumed, &offer.provider);
+            keys.map(Arc::new).map_err(|error| unusable(&error))
+        };
+        let as_server = common.map(|store| load_keys(store, Role::Server)).transpose()?;
+        let as_client = for_connecting.map(|store| load_keys(store, Role::Client)).transpose()?;
+        let keys = ByRole {
+            client: as_client.or(as_server.clone()),
+            server: as_server,
+        };
         let accept = match purpose {
             Use::Connect => None,
             Use::Accept | Use::Both => {
-                let keys = keys.clone().ok_or(TlsError::NoKeyStore)?;
-                let mut config = accepting(settings, &offer, keys, trust.clone())?;
+                let keys = keys.server.clone().ok_or(TlsError::NoKeyStore)?;
+                let mut config = accepting(settings, &offer, keys, trust.client.clone())?;
                 // Between members, a suite without a limit on records is preferred, whatever the peer's order.
                 config.ignore_client_order |= purpose == Use::Both;
                 Some(Arc::new(config))
@@ -446,8 +484,8 @@ impl Configs {
         let connect = match purpose {
             Use::Accept => None,
             Use::Connect | Use::Both => {
-                let trust = trust.clone().ok_or(TlsError::NoTrustStore)?;
-                Some((connecting(&offer, keys.clone(), &trust)?, trust))
+                let trust = trust.server.clone().ok_or(TlsError::NoTrustStore)?;
+                Some((connecting(&offer, keys.client.clone(), &trust)?, trust))
             }
         };
         Ok(Self {
@@ -462,24 +500,51 @@ impl Configs {
 impl TlsContext {
     /// Returns the period in which all local certificates that are in use are valid, or `None` without a key store.
     fn validity(&self) -> Option<Validity> {
-        let keys = self.configs.read().keys.clone()?;
-        let roles = self.purpose.roles().iter();
-        roles.filter_map(|role| keys.validity(*role)).reduce(Validity::overlap)
+        self.validities().into_values().reduce(Validity::overlap)
+    }
+
+    /// Returns for each key store the period in which its certificates that are in use are valid.
+    fn validities(&self) -> BTreeMap<PathBuf, Validity> {
+        let (configs, mut validities) = (self.configs.read().clone(), BTreeMap::new());
+        for &role in self.purpose.roles() {
+            if let Some(keys) = configs.keys.get(role)
+                && let Some(validity) = keys.validity(role)
+            {
+                let of_store = validities.entry(keys.path.clone()).or_insert(validity);
+                *of_store = validity.overlap(*of_store);
+            }
+        }
+        validities
     }
 
     /// Logs a warning or an error if a local certificate is about to expire or is not currently valid.
     fn report_lifetime(&self) {
-        let Some((validity, store)) = self.validity().zip(self.settings.key_store.as_ref()) else {
-            return;
-        };
-        let store = store.path.display();
-        match validity.at(SystemTime::now()) {
-            Lifetime::Valid => {}
-            Lifetime::EndsSoon { days } => tracing::warn!(%store, days, "the certificate expires soon; renew it"),
-            Lifetime::Expired => tracing::error!(%store, "the certificate has expired; others refuse it. Renew it"),
-            Lifetime::NotYetValid => {
-                tracing::error!(%store, "the certificate is not valid yet; others refuse it. Check the clock of this machine");
+        for (store, validity) in self.validities() {
+            let store = store.display();
+            match validity.at(SystemTime::now()) {
+                Lifetime::Valid => {}
+                Lifetime::EndsSoon { days } => tracing::warn!(%store, days, "the certificate expires soon; renew it"),
+                Lifetime::Expired => tracing::error!(%store, "the certificate has expired; others refuse it. Renew it"),
+                Lifetime::NotYetValid => {
+                    tracing::error!(%store, "the certificate is not valid yet; others refuse it. Check the clock of this machine");
+                }
             }
+        }
+    }
+
+    /// Logs a warning for each key store that cannot play its role.
+    fn report_roles(&self) {
+        let configs = self.configs.read().clone();
+        for unfit in self.unfit_keys_in(&configs) {
+            tracing::warn!(error = %unfit, "peers that verify this certificate refuse it; issue it for this purpose");
+        }
+        // Whoever adds a second key store easily forgets that its authority needs to be trusted too.
+        let is_apart = self.purpose == Use::Both && self.settings.client_key_store.is_some();
+        if let (Some(keys), Some(trust)) = (&configs.keys.client, &configs.trust.client)
+            && is_apart
+            && !keys.are_known_by(&trust.hints)
+        {
+            tracing::warn!(store = %keys.path.display(), "members with these settings refuse this server when it connects, because they do not trust the authority of its certificate; add the authority to ssl.quorum.server.trustStore.location");
         }
     }
 }
@@ -609,7 +674,8 @@ fn states(settings: &TlsSettings) -> Vec<Option<FileState>> {
 
 fn paths(settings: &TlsSettings) -> Vec<PathBuf> {
     let mut paths = Vec::new();
-    for file in [&settings.key_store, &settings.trust_store].into_iter().flatten() {
+    let keys = settings.key_store.iter().chain(&settings.client_key_store);
+    for file in keys.chain(&settings.trust_store).chain(&settings.server_trust_store) {
         paths.extend(file.files());
         if let Password::File(path) = &file.password {
             paths.push(path.clone());

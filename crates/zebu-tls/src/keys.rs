@@ -3,6 +3,7 @@
 //! Source: `sun.security.ssl.X509KeyManagerImpl` in the JDK, which `X509Util.createKeyManager` selects.
 
 use std::cmp::Reverse;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -19,6 +20,8 @@ use crate::{KeyMaterial, Validity, host_names, plain_form};
 /// The keys of a key store. Among equally suitable keys, the first is presented.
 #[derive(Debug)]
 pub(crate) struct Keys {
+    /// Path of the key store, for messages.
+    pub(crate) path: PathBuf,
     keys: Vec<Key>,
     /// The authorities that a peer probably trusts if it names none.
     presumed: Vec<DistinguishedName>,
@@ -43,12 +46,14 @@ impl Keys {
     /// # Errors
     /// If the TLS library cannot use a key.
     pub(crate) fn new(
+        path: PathBuf,
         materials: Vec<KeyMaterial>,
         presumed: Vec<DistinguishedName>,
         provider: &CryptoProvider,
     ) -> Result<Self, Error> {
         let keys = materials.into_iter().map(|material| Key::new(material, provider));
         Ok(Self {
+            path,
             keys: keys.collect::<Result<_, _>>()?,
             presumed,
         })
@@ -62,6 +67,11 @@ impl Keys {
     /// Returns whether all certificates that are in use for `role` were issued for `host`.
     pub(crate) fn are_for(&self, role: Role, host: &str) -> bool {
         self.in_use(role).all(|key| key.is_for(host))
+    }
+
+    /// Returns whether the chain of some key names one of the `trusted` certificates.
+    pub(crate) fn are_known_by(&self, trusted: &[DistinguishedName]) -> bool {
+        self.keys.iter().any(|key| key.is_known_by(trusted))
     }
 
     /// Returns the chain of each key, with its own certificate first.

@@ -195,16 +195,20 @@ pub(crate) fn has_known_extensions(certificate: &X509Certificate<'_>) -> bool {
 
 /// Returns whether a certificate has no unknown critical extensions, and its extended key usage allows `role`.
 fn permits(certificate: &X509Certificate<'_>, role: Role) -> bool {
-    has_known_extensions(certificate)
-        && certificate.extended_key_usage().is_ok_and(|purposes| {
-            purposes.is_none_or(|purposes| {
-                purposes.value.any
-                    || match role {
-                        Role::Client => purposes.value.client_auth,
-                        Role::Server => purposes.value.server_auth,
-                    }
-            })
+    has_known_extensions(certificate) && has_purpose(certificate, role)
+}
+
+/// Returns whether a certificate's extended key usage allows `role`.
+pub(crate) fn has_purpose(certificate: &X509Certificate<'_>, role: Role) -> bool {
+    certificate.extended_key_usage().is_ok_and(|purposes| {
+        purposes.is_none_or(|purposes| {
+            purposes.value.any
+                || match role {
+                    Role::Client => purposes.value.client_auth,
+                    Role::Server => purposes.value.server_auth,
+                }
         })
+    })
 }
 
 pub(crate) fn may_sign_certificates(certificate: &X509Certificate<'_>) -> bool {

@@ -77,8 +77,11 @@ impl fmt::Display for Untrusted {
             }
             Self::Chain(CertExpired { .. }) | Self::Unusual(Flaw::Expired) => "the certificate has expired",
             Self::Chain(CertNotValidYet { .. }) | Self::Unusual(Flaw::NotValidYet) => "the certificate is not valid yet",
+            Self::Chain(RequiredEkuNotFoundContext(context)) if context.required == webpki::KeyUsage::client_auth() => {
+                "the certificate may not be used for this purpose (extended key usage): a client needs clientAuth"
+            }
             Self::Chain(RequiredEkuNotFoundContext(_)) => {
-                "the certificate may not be used for this purpose (extended key usage)"
+                "the certificate may not be used for this purpose (extended key usage): a server needs serverAuth"
             }
             Self::Chain(UnsupportedSignatureAlgorithmContext(_)) => {
                 "the certificate, or one between it and its authority, is signed with an algorithm that is not secure, such as SHA-1; issue it again with SHA-256"

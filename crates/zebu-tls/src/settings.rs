@@ -11,6 +11,10 @@ pub struct TlsSettings {
     pub key_store: Option<StoreFile>,
     /// Certificates of the CAs trusted to issue peer certificates (`trustStore.*`).
     pub trust_store: Option<StoreFile>,
+    /// Replaces `key_store` on outgoing connections (`client.keyStore.*`).
+    pub client_key_store: Option<StoreFile>,
+    /// Replaces `trust_store` on incoming connections (`server.trustStore.*`).
+    pub server_trust_store: Option<StoreFile>,
     /// Protocol versions to offer (`protocol`, `enabledProtocols`).
     pub versions: Versions,
     /// Cipher suites by their Java names, in order of preference (`ciphersuites`); `None` for the default list.
@@ -104,11 +108,21 @@ pub enum Mismatch {
     Refused,
 }
 
+impl TlsSettings {
+    /// Returns the trust store that judges the certificates on incoming connections.
+    #[must_use]
+    pub fn trust_store_for_accepting(&self) -> Option<&StoreFile> {
+        self.server_trust_store.as_ref().or(self.trust_store.as_ref())
+    }
+}
+
 impl Default for TlsSettings {
     fn default() -> Self {
         Self {
             key_store: None,
             trust_store: None,
+            client_key_store: None,
+            server_trust_store: None,
             versions: Versions {
                 tls12: true,
                 tls13: true,

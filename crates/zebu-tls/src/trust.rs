@@ -47,6 +47,16 @@ pub(crate) enum Role {
     Server,
 }
 
+impl Role {
+    /// Returns the role of the other side.
+    pub(crate) const fn opposite(self) -> Self {
+        match self {
+            Self::Client => Self::Server,
+            Self::Server => Self::Client,
+        }
+    }
+}
+
 /// The certificates loaded from a trust store.
 #[derive(Debug)]
 pub(crate) struct Trust {
@@ -119,6 +129,11 @@ impl Trust {
         (1..=bytes_max).contains(&bytes).then_some(&self.hints)
     }
 
+    /// Returns whether `certificate` is itself in the trust store. It is then accepted for any purpose.
+    pub(crate) fn contains(&self, certificate: &CertificateDer<'_>) -> bool {
+        self.certificates.contains(certificate)
+    }
+
     /// Decides whether to accept a peer's certificate. If OCSP is enabled, acceptance is provisional until
     /// [`Trust::confirm`] has checked for revocation after the handshake.
     pub(crate) fn check(
@@ -129,7 +144,7 @@ impl Trust {
         now: UnixTime,
     ) -> Result<(), Error> {
         // Like Java, skip the revocation check for a certificate that is itself in the trust store.
-        if self.certificates.contains(certificate) {
+        if self.contains(certificate) {
             return Ok(());
         }
         let order = path_rules::check_use(certificate, role)
@@ -201,7 +216,7 @@ impl Trust {
         else {
             return Ok(());
         };
-        if self.certificates.contains(certificate) {
+        if self.contains(certificate) {
             return Ok(());
         }
         let now = UnixTime::now();

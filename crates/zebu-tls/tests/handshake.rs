@@ -412,7 +412,7 @@ async fn purposes_of_the_certificate_count_and_those_of_its_authority_do_not() {
     use ExtendedKeyUsagePurpose::{Any, ClientAuth, ServerAuth};
     let pair = Pair::new();
     let trusted = pair.dir.path().join("trusted.pem");
-    let unsuitable = "the certificate may not be used for this purpose (extended key usage)";
+    let unsuitable = "the certificate may not be used for this purpose (extended key usage): a client needs clientAuth";
     let unknown = "the certificate was not issued by an authority in the trust store";
     let stranger = authority("another");
     for (above, of_authority, of_client, refusal) in [
@@ -597,6 +597,34 @@ async fn key_is_chosen_by_its_purpose_and_by_what_the_peer_trusts() {
             );
         }
     }
+}
+
+#[tokio::test]
+async fn certificate_in_the_trust_store_may_play_any_role() {
+    let mut pair = Pair::new();
+    let mut params = named("zoo1");
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let own = entry(&params, &pair.issuer);
+    pair.server.key_store = pair.write("own", &own);
+    let member = TlsContext::new(pair.server.clone(), Use::Both).unwrap();
+    assert!(member.unfit_keys()[0].is_refused_as_client());
+    assert!(cause(handshake(&member, &member, "zoo1").await.0).contains("clientAuth"));
+    pair.write("trusted.pem", &own);
+    assert!(member.unfit_keys().is_empty());
+    handshake(&member, &member, "zoo1").await.0.unwrap();
+}
+
+#[tokio::test]
+async fn stores_of_one_role_are_reloaded_too() {
+    let (mut pair, private) = (Pair::new(), authority("private"));
+    pair.server.client_key_store = pair.write("connecting", &entry(&named("zoo1"), &private));
+    pair.server.server_trust_store = pair.write("callers", &pair.issuer.pem());
+    let member = TlsContext::new(pair.server.clone(), Use::Both).unwrap();
+    assert!(handshake(&member, &member, "zoo1").await.0.is_err());
+    pair.write("callers", &(private.pem() + &pair.issuer.pem()));
+    let before = handshake(&member, &member, "zoo1").await.0.unwrap().1;
+    pair.write("connecting", &entry(&named("zoo1 renewed"), &private));
+    assert_ne!(handshake(&member, &member, "zoo1").await.0.unwrap().1, before);
 }
 
 #[tokio::test]

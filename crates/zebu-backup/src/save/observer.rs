@@ -332,7 +332,7 @@ impl Dialler {
     fn new(config: &Config, init_limit: Duration) -> Result<Arc<Self>, SetupError> {
         Ok(Arc::new(Self {
             names: Arc::default(),
-            protection: Arc::new(Protection::new(config, |builder| builder)?),
+            protection: Arc::new(Protection::for_connecting(config)?),
             init_limit,
         }))
     }

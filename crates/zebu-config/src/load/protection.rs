@@ -27,7 +27,7 @@ impl Draft {
         let tls = &mut self.config.ensemble.tls.settings;
         *tls = quorum_tls.finish(tls, names);
         // Disable DIGEST-MD5 only if `fips-mode=true` is set explicitly. Java ZooKeeper enables FIPS mode by default,
-        // but up to 3.9 it accepts DIGEST-MD5 anyway, so existing clients may depend on that mechanism.
+        // but up to 3.9.5 it accepts DIGEST-MD5 anyway, so existing clients may depend on that mechanism.
         self.config.sasl.digest_md5 = self.fips_mode != Some(true);
         if self.has_ensemble_scheme {
             self.config.auth.ensemble_names = Some(std::mem::take(&mut self.ensemble_names));
@@ -209,7 +209,7 @@ impl Draft {
                 "ssl.keyStore.location, the file with the key of this server",
             ),
             (
-                uses_tls && clients.client_auth == ClientAuth::Need && clients.trust_store.is_none(),
+                uses_tls && clients.client_auth == ClientAuth::Need && clients.trust_store_for_accepting().is_none(),
                 port,
                 "ssl.trustStore.location, the file with the authorities of the clients' certificates, or ssl.clientAuth=none",
             ),

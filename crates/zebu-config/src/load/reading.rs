@@ -418,7 +418,10 @@ pub fn tls_of_client<'a>(
         }
     }
     let host_names = draft.client_tls.names_of_clients();
-    Ok(draft.client_tls.finish(&TlsSettings::default(), host_names))
+    let mut tls = draft.client_tls.finish(&TlsSettings::default(), host_names);
+    // A client has one role, so the caller needs to know only one key store.
+    tls.key_store = tls.client_key_store.take().or(tls.key_store);
+    Ok(tls)
 }
 
 /// Builds the listen address from the port and host settings.

@@ -77,6 +77,10 @@ pub struct Limits {
     pub sessionless_cnxn_timeout_ms: u32,
     /// Limits for large requests.
     pub large_requests: LargeRequests,
+    /// Maximum number of reads in one multiRead (`multiRead.maxOps`).
+    pub multi_read_max_ops: Option<NonZeroU32>,
+    /// Maximum size of the values and child names in the reply to one multiRead, in bytes (`multiRead.maxResponseBytes`).
+    pub multi_read_max_response_bytes: Option<NonZeroU64>,
 }
 
 impl Default for Limits {
@@ -89,6 +93,8 @@ impl Default for Limits {
             jute_extra_bytes: 0xf_ffff,
             sessionless_cnxn_timeout_ms: 10_000,
             large_requests: LargeRequests::default(),
+            multi_read_max_ops: None,
+            multi_read_max_response_bytes: None,
         }
     }
 }

@@ -98,13 +98,17 @@ static TABLES: [&[Key]; 9] = [
 ];
 
 /// All TLS and SASL keys.
-static SECURITY: [&[Key]; 8] = [
+static SECURITY: [&[Key]; 12] = [
     tls::KEYS,
     tls::CLIENT_KEY_STORE,
     tls::CLIENT_TRUST_STORE,
+    tls::CLIENT_KEY_STORE_FOR_CONNECTING,
+    tls::CLIENT_TRUST_STORE_FOR_ACCEPTING,
     tls::CLIENT_PORT,
     tls::QUORUM_KEY_STORE,
     tls::QUORUM_TRUST_STORE,
+    tls::QUORUM_KEY_STORE_FOR_CONNECTING,
+    tls::QUORUM_TRUST_STORE_FOR_ACCEPTING,
     tls::QUORUM_PORT,
     sasl::KEYS,
 ];

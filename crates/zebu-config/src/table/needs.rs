@@ -75,6 +75,7 @@ pub(crate) static NEEDS: &[Need] = &[
             "ssl.keyStore.*",
             "ssl.ocsp",
             "ssl.protocol",
+            "ssl.server.*",
             "ssl.trustStore.*",
             "X509AuthenticationProvider.superUser",
             "netty.server.outstandingHandshake.limit",

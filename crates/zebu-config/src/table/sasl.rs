@@ -93,6 +93,11 @@ pub(super) static KEYS: &[Key] = &[
         Prefixed,
         "zebu never logs in more often than after 80 % of a ticket's life",
     ),
+    nothing(
+        "kerberos.shutdownTimeoutMs",
+        Prefixed,
+        "zebu does not wait for the renewal of a ticket when it stops",
+    ),
     nothing("kinit", Prefixed, "zebu obtains its tickets without other programs"),
     // Between servers
     flag("quorum.auth.enableSasl", FileOnly, |d, on| {

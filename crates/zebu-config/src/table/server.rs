@@ -214,6 +214,29 @@ pub(super) static KEYS: &[Key] = &[
         "size above which a request counts as large; the key largeRequestMaxBytes limits the total size of the large \
          requests in flight; without a threshold, no request counts as large",
     ),
+    used(
+        "multiRead.maxOps",
+        Prefixed,
+        Set::Limit {
+            high: INT_MAX,
+            unit: "reads",
+            set: |d, limit| d.config.limits.multi_read_max_ops = limit,
+        },
+    )
+    .about("maximum number of reads in one multiRead; the default of Java ZooKeeper is 1000"),
+    used(
+        "multiRead.maxResponseBytes",
+        Prefixed,
+        Set::LongLimit {
+            high: i64::MAX.unsigned_abs(),
+            unit: "bytes",
+            set: |d, limit| d.config.limits.multi_read_max_response_bytes = limit,
+        },
+    )
+    .about(
+        "maximum size of the values and child names in the reply to one multiRead; the default of Java ZooKeeper is \
+         64 MiB",
+    ),
     flag("enforceQuota", Prefixed, |d, on| d.config.znodes.enforce_quota = on).about(
         "true: the server refuses a write that would exceed a hard quota; a quota limits the number of znodes or \
          bytes in a subtree",

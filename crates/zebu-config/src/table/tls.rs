@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use zebu_proto::Secret;
 
 use super::PropertyName::{Bare, FileOnly, Prefixed};
-use super::{Key, flag, nothing, switch, text, used};
+use super::{Key, flag, not_yet_but, nothing, switch, text, used};
 use crate::model::security::QuorumTls;
 use crate::table::tls_draft::{client_auth, items, store_format, versions, versions_of_context};
 use crate::table::value::{INT_MAX, Set};
@@ -77,7 +77,7 @@ macro_rules! port {
                     Some(())
                 },
             )
-            .about("cipher suites that the TLS port for Prometheus offers, by their Java names"),
+            .about("cipher suites to offer, by their Java names"),
             text(
                 concat!($prefix, "clientAuth"),
                 Prefixed,
@@ -113,6 +113,18 @@ macro_rules! port {
 pub(super) static CLIENT_KEY_STORE: &[Key] = &store!("ssl.keyStore", "key store", KEY_STORE, client_tls.key_store);
 pub(super) static CLIENT_TRUST_STORE: &[Key] =
     &store!("ssl.trustStore", "trust store", TRUST_STORE, client_tls.trust_store);
+pub(super) static CLIENT_KEY_STORE_FOR_CONNECTING: &[Key] = &store!(
+    "ssl.client.keyStore",
+    "key store for connecting",
+    "file with the key of a client, instead of ssl.keyStore.location; a server does not use it",
+    client_tls.client_key_store
+);
+pub(super) static CLIENT_TRUST_STORE_FOR_ACCEPTING: &[Key] = &store!(
+    "ssl.server.trustStore",
+    "trust store for accepting",
+    "file with the authorities of the clients' certificates, instead of ssl.trustStore.location",
+    client_tls.server_trust_store
+);
 pub(super) static CLIENT_PORT: &[Key] = &port!("ssl.", client_tls);
 pub(super) static QUORUM_KEY_STORE: &[Key] =
     &store!("ssl.quorum.keyStore", "key store", KEY_STORE, quorum_tls.key_store);
@@ -121,6 +133,18 @@ pub(super) static QUORUM_TRUST_STORE: &[Key] = &store!(
     "trust store",
     TRUST_STORE,
     quorum_tls.trust_store
+);
+pub(super) static QUORUM_KEY_STORE_FOR_CONNECTING: &[Key] = &store!(
+    "ssl.quorum.client.keyStore",
+    "key store for connecting",
+    "file with the key that this server presents when it connects to another, instead of ssl.quorum.keyStore.location",
+    quorum_tls.client_key_store
+);
+pub(super) static QUORUM_TRUST_STORE_FOR_ACCEPTING: &[Key] = &store!(
+    "ssl.quorum.server.trustStore",
+    "trust store for accepting",
+    "file with the authorities of the servers that connect to this one, instead of ssl.quorum.trustStore.location",
+    quorum_tls.server_trust_store
 );
 pub(super) static QUORUM_PORT: &[Key] = &port!("ssl.quorum.", quorum_tls);
 
@@ -166,10 +190,12 @@ pub(super) static KEYS: &[Key] = &[
     nothing("ssl.allowReverseDnsLookup", Prefixed, "zebu does no reverse DNS lookups of its clients"),
     nothing("client.certReload", Prefixed, RELOAD),
     nothing("ssl.sslProvider", Prefixed, "it selects a Java library"),
-    nothing(
+    // No refusal as between servers, because Java ZooKeeper ignored this key on its client ports before 3.9.6.
+    not_yet_but(
         "ssl.context.supplier.class",
         Prefixed,
-        "Java ZooKeeper uses it only between servers and in clients",
+        "zebu cannot load Java classes, and uses the key store and the trust store",
+        &[""],
     )
     .about("Java class that makes TLS connections"),
     nothing(

@@ -10,6 +10,8 @@ use zebu_tls::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat
 pub(crate) struct TlsDraft {
     pub(crate) key_store: StoreDraft,
     pub(crate) trust_store: StoreDraft,
+    pub(crate) client_key_store: StoreDraft,
+    pub(crate) server_trust_store: StoreDraft,
     /// `protocol`
     pub(crate) protocol: Option<Versions>,
     /// Value of `enabledProtocols`. It overrides `protocol`.
@@ -60,6 +62,8 @@ impl TlsDraft {
         TlsSettings {
             key_store: self.key_store.finish(),
             trust_store: self.trust_store.finish(),
+            client_key_store: self.client_key_store.finish(),
+            server_trust_store: self.server_trust_store.finish(),
             versions: self.enabled_protocols.or(self.protocol).unwrap_or(defaults.versions),
             cipher_suites: self.cipher_suites,
             client_auth: self.client_auth.unwrap_or(defaults.client_auth),
@@ -84,8 +88,8 @@ impl TlsDraft {
     /// Returns how a server treats a peer certificate that does not match the peer's host name.
     ///
     /// Without `hostnameVerification` or `fips-mode=false`, the server's own certificate decides: see
-    /// [`zebu_tls::TlsContext::host_names`]. Java ZooKeeper 3.8 and 3.9.6 verify host names by default, but 3.9.5 does
-    /// not, so there are ensembles whose certificates do not match.
+    /// [`zebu_tls::TlsContext::host_names`]. Java ZooKeeper 3.8, 3.9.6 and later verify host names by default, but 3.9.5
+    /// does not, so there are ensembles whose certificates do not match.
     pub(crate) fn names_of_members(&self, fips_mode: Option<bool>) -> HostNames {
         let is_enforced = self
             .verifies_servers

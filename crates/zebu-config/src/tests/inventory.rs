@@ -49,7 +49,7 @@ const PREFIXED: &str = "\
     letAnySaslUserDoX skipACL enableEagerACLCheck sasl.serverconfig kerberos.removeHostFromPrincipal \
     kerberos.removeRealmFromPrincipal kerberos.canonicalizeHostNames kerberos.minReLoginTimeMs \
     requireKerberosConfig security.auth_to_local kinit fips-mode client.portUnification client.certReload \
-    ssl.authProvider ssl.sslProvider";
+    ssl.authProvider ssl.sslProvider multiRead.maxOps multiRead.maxResponseBytes kerberos.shutdownTimeoutMs";
 
 /// `zoo.cfg` keys that are not system properties.
 const FILE_ONLY: &str = "\
@@ -82,7 +82,9 @@ const TLS: &str = "\
     protocol enabledProtocols ciphersuites keyStore.location keyStore.password keyStore.passwordPath \
     keyStore.type trustStore.location trustStore.password trustStore.passwordPath trustStore.type \
     context.supplier.class hostnameVerification clientHostnameVerification allowReverseDnsLookup crl ocsp \
-    clientAuth handshakeDetectionTimeoutMillis";
+    clientAuth handshakeDetectionTimeoutMillis client.keyStore.location client.keyStore.password \
+    client.keyStore.passwordPath client.keyStore.type server.trustStore.location server.trustStore.password \
+    server.trustStore.passwordPath server.trustStore.type";
 
 /// Java client system properties.
 const CLIENT: &str = "\
@@ -107,8 +109,8 @@ fn names(list: &'static str) -> Vec<&'static str> {
 #[test]
 fn lists_in_this_file_cover_the_whole_table() {
     let documented = names(PREFIXED).len() + names(FILE_ONLY).len() + names(BARE).len() + 1;
-    assert_eq!(documented, 225);
-    assert_eq!(names(TLS).len(), 19);
+    assert_eq!(documented, 228);
+    assert_eq!(names(TLS).len(), 27);
     assert_eq!(names(CLIENT).len(), 13);
     assert_eq!(names(DEAD).len(), 18);
 }
@@ -245,6 +247,8 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "jute.maxbuffer.extrasize" = "1048575" at limits.jute_extra_bytes;
     "largeRequestMaxBytes" = "104857600" at limits.large_requests.max_bytes;
     "largeRequestThreshold" = "None" at limits.large_requests.threshold_bytes;
+    "multiRead.maxOps" = "None" at limits.multi_read_max_ops;
+    "multiRead.maxResponseBytes" = "None" at limits.multi_read_max_response_bytes;
     "enforceQuota" = "false" at znodes.enforce_quota;
     "request_throttle_max_requests" = "None" at request_throttle.max_requests;
     "request_throttle_stall_time" = "100" at request_throttle.stall_time_ms;
@@ -367,6 +371,14 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "ssl.trustStore.password" = "None" at client_tls.settings.trust_store;
     "ssl.trustStore.passwordPath" = "None" at client_tls.settings.trust_store;
     "ssl.trustStore.type" = "None" at client_tls.settings.trust_store;
+    "ssl.client.keyStore.location" = "None" at client_tls.settings.client_key_store;
+    "ssl.client.keyStore.password" = "None" at client_tls.settings.client_key_store;
+    "ssl.client.keyStore.passwordPath" = "None" at client_tls.settings.client_key_store;
+    "ssl.client.keyStore.type" = "None" at client_tls.settings.client_key_store;
+    "ssl.server.trustStore.location" = "None" at client_tls.settings.server_trust_store;
+    "ssl.server.trustStore.password" = "None" at client_tls.settings.server_trust_store;
+    "ssl.server.trustStore.passwordPath" = "None" at client_tls.settings.server_trust_store;
+    "ssl.server.trustStore.type" = "None" at client_tls.settings.server_trust_store;
     "ssl.protocol" = "Versions { tls12: true, tls13: true }" at client_tls.settings.versions;
     "ssl.enabledProtocols" = "Versions { tls12: true, tls13: true }" at client_tls.settings.versions;
     "ssl.ciphersuites" = "None" at client_tls.settings.cipher_suites;
@@ -382,6 +394,14 @@ pub(super) const DEFAULTS: &[Shown] = defaults! {
     "ssl.quorum.trustStore.password" = "None" at ensemble.tls.settings.trust_store;
     "ssl.quorum.trustStore.passwordPath" = "None" at ensemble.tls.settings.trust_store;
     "ssl.quorum.trustStore.type" = "None" at ensemble.tls.settings.trust_store;
+    "ssl.quorum.client.keyStore.location" = "None" at ensemble.tls.settings.client_key_store;
+    "ssl.quorum.client.keyStore.password" = "None" at ensemble.tls.settings.client_key_store;
+    "ssl.quorum.client.keyStore.passwordPath" = "None" at ensemble.tls.settings.client_key_store;
+    "ssl.quorum.client.keyStore.type" = "None" at ensemble.tls.settings.client_key_store;
+    "ssl.quorum.server.trustStore.location" = "None" at ensemble.tls.settings.server_trust_store;
+    "ssl.quorum.server.trustStore.password" = "None" at ensemble.tls.settings.server_trust_store;
+    "ssl.quorum.server.trustStore.passwordPath" = "None" at ensemble.tls.settings.server_trust_store;
+    "ssl.quorum.server.trustStore.type" = "None" at ensemble.tls.settings.server_trust_store;
     "ssl.quorum.protocol" = "Versions { tls12: true, tls13: true }" at ensemble.tls.settings.versions;
     "ssl.quorum.enabledProtocols" = "Versions { tls12: true, tls13: true }" at ensemble.tls.settings.versions;
     "ssl.quorum.ciphersuites" = "None" at ensemble.tls.settings.cipher_suites;

@@ -30,6 +30,14 @@ fn store(path: &str) -> StoreFile {
     }
 }
 
+fn pem_with_password_file(path: &str) -> StoreFile {
+    StoreFile {
+        format: Some(StoreFormat::Pem),
+        password: Password::File("/p".into()),
+        ..store(path)
+    }
+}
+
 /// Test cases for TLS settings that exist in two versions: `ssl.*` for clients and `ssl.quorum.*` for connections
 /// between servers. Each case is run with both prefixes.
 const BOTH: &[TlsChange] = &[
@@ -71,6 +79,22 @@ const BOTH: &[TlsChange] = &[
             ..store("/t")
         });
     }),
+    ("client.keyStore.location=/k", |tls| {
+        tls.client_key_store = Some(store("/k"))
+    }),
+    ("server.trustStore.location=/t", |tls| {
+        tls.server_trust_store = Some(store("/t"))
+    }),
+    ("client.keyStore.password=secret", |_| {}),
+    ("server.trustStore.password=secret", |_| {}),
+    (
+        "client.keyStore.passwordPath=/p\nPREFIXclient.keyStore.type=PEM\nPREFIXclient.keyStore.location=/k",
+        |tls| tls.client_key_store = Some(pem_with_password_file("/k")),
+    ),
+    (
+        "server.trustStore.passwordPath=/p\nPREFIXserver.trustStore.type=PEM\nPREFIXserver.trustStore.location=/t",
+        |tls| tls.server_trust_store = Some(pem_with_password_file("/t")),
+    ),
     ("enabledProtocols=TLSv1.2, TLSv1.3", |_| {}),
     ("enabledProtocols=TLSv1.1,TLSv1.2", |tls| tls.versions.tls13 = false),
     ("enabledProtocols=TLSv1.3\nPREFIXprotocol=TLSv1.2", |tls| {

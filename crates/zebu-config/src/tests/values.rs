@@ -88,6 +88,12 @@ const CHANGES: &[(&str, Change)] = &[
         c.limits.large_requests.threshold_bytes = limit32(5)
     }),
     ("largeRequestThreshold=-7", |_| {}),
+    ("multiRead.maxOps=5", |c| c.limits.multi_read_max_ops = limit32(5)),
+    ("multiRead.maxOps=-1", |_| {}),
+    ("multiRead.maxResponseBytes=5000000000", |c| {
+        c.limits.multi_read_max_response_bytes = std::num::NonZeroU64::new(5_000_000_000)
+    }),
+    ("multiRead.maxResponseBytes=0", |_| {}),
     ("enforceQuota=true", |c| c.znodes.enforce_quota = true),
     ("request_throttle_max_requests=5", |c| {
         c.request_throttle.max_requests = limit32(5)

@@ -90,6 +90,75 @@ async fn each_tls_migration_step_interoperates_with_adjacent_steps() {
     assert!(matches!(refused, Unprotected::PlainText), "{refused}");
 }
 
+fn with_two_stores(serving: &Issued, connecting: &Issued) -> Protection {
+    protection(|config| {
+        serving.apply(&mut config.ensemble.tls.settings);
+        connecting.apply_to_callers(&mut config.ensemble.tls.settings);
+        config.ensemble.tls.enabled = true;
+    })
+}
+
+#[tokio::test]
+async fn each_role_may_have_its_own_stores() {
+    let (public, private) = (Authority::new(), Authority::new());
+    let serving = public.issue_for_serving("127.0.0.1");
+    let member = with_two_stores(&serving, &private.issue_for_connecting("127.0.0.1"));
+    assert_eq!(pass_message(&member, &member).await.unwrap(), MESSAGE);
+    let stranger = tls(&public.issue("stranger"), true, false);
+    assert_eq!(
+        pass_message(&stranger, &tls(&serving, true, false)).await.unwrap(),
+        MESSAGE
+    );
+    let refused = pass_message(&stranger, &member).await.unwrap_err();
+    assert!(matches!(refused, Unprotected::Tls(_)), "{refused}");
+}
+
+#[test]
+fn key_that_cannot_play_its_role_is_named() {
+    let authority = Authority::new();
+    let (serving, connecting) = (authority.issue_for_serving("s"), authority.issue_for_connecting("c"));
+    let log = CapturedLog::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    with_two_stores(&serving, &connecting);
+    assert!(!log.take().contains("the key in"));
+    with_two_stores(&connecting, &serving);
+    let text = log.take();
+    for (files, usage) in [(&connecting, "serverAuth"), (&serving, "clientAuth")] {
+        let path = files.key_store.display().to_string();
+        assert!(
+            text.lines().any(|line| line.contains(&path) && line.contains(usage)),
+            "{text}"
+        );
+    }
+    // A backup only connects.
+    let mut config = Config::for_test(Path::new("/nowhere"));
+    connecting.apply(&mut config.ensemble.tls.settings);
+    config.ensemble.tls.enabled = true;
+    Protection::for_connecting(&config).unwrap();
+    assert!(!log.take().contains("the key in"));
+}
+
+#[tokio::test]
+async fn renewal_does_not_replace_a_key_with_one_that_cannot_play_its_role() {
+    let authority = Authority::new();
+    let member = tls(&authority.issue("127.0.0.1"), true, false);
+    let log = CapturedLog::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    for (renew, usage) in [
+        (Authority::issue_for_serving as fn(&_, &_) -> _, "clientAuth"),
+        (Authority::issue_for_connecting, "serverAuth"),
+    ] {
+        renew(&authority, "127.0.0.1");
+        assert!(member.certificates().unwrap().unfit_keys().is_empty());
+        let text = log.take();
+        assert!(text.contains(usage) && text.contains("the previous ones"), "{text}");
+        assert_eq!(pass_message(&member, &member).await.unwrap(), MESSAGE);
+    }
+    authority.issue("127.0.0.1");
+    assert!(member.certificates().unwrap().unfit_keys().is_empty());
+    assert!(log.take().contains("reloaded"));
+}
+
 #[tokio::test]
 async fn tls_is_recognized_although_its_first_bytes_arrive_one_by_one() {
     let authority = Authority::new();

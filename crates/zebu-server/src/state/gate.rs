@@ -354,7 +354,9 @@ pub(crate) async fn identify_operator(
 }
 
 fn is_as_strict(servers: &TlsSettings, clients: &TlsSettings) -> bool {
-    let (Some(of_servers), Some(of_clients)) = (&servers.trust_store, &clients.trust_store) else {
+    let (Some(of_servers), Some(of_clients)) =
+        (servers.trust_store_for_accepting(), clients.trust_store_for_accepting())
+    else {
         return false;
     };
     of_servers.path == of_clients.path

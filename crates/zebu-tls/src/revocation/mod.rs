@@ -31,7 +31,7 @@ use crate::{TlsError, signatures, validity};
 const LIST_BYTES_MAX: u64 = 64 << 20;
 
 /// The source of revocation lists.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Revocation {
     /// A file specified in the settings.
     File(Vec<Arc<List>>),

@@ -54,7 +54,12 @@ pub(super) fn examine(config: &Config, findings: &mut Findings) {
     }
     if config.is_distributed() && config.ensemble.tls.accepts_tls() {
         let purpose = Purpose::needed("other servers");
-        store(&config.ensemble.tls.settings, purpose, config, now, findings);
+        let tls = &config.ensemble.tls.settings;
+        store(tls, purpose, config, now, findings);
+        if let Some(store) = &tls.client_key_store {
+            let purpose = Purpose::needed("connecting to other servers");
+            own(store, tls.host_names.of_clients, purpose, config, now, findings);
+        }
     } else if config.admin.enabled && config.admin.accepts_tls() {
         let purpose = Purpose {
             name: "the admin port",
@@ -100,7 +105,12 @@ fn store(tls: &TlsSettings, purpose: Purpose, config: &Config, now: SystemTime, 
     if let Some(store) = &tls.key_store {
         own(store, tls.host_names.of_servers, purpose, config, now, findings);
     }
-    let Some(store) = &tls.trust_store else { return };
+    for store in tls.trust_store.iter().chain(&tls.server_trust_store) {
+        trusted(store, purpose, now, findings);
+    }
+}
+
+fn trusted(store: &StoreFile, purpose: Purpose, now: SystemTime, findings: &mut Findings) {
     let file = store.path.display();
     match store.load_authorities() {
         Err(error) => findings.problem(AREA, error.to_string(), purpose.without),

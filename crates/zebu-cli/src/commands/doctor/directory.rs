@@ -428,7 +428,10 @@ fn secrets(config: &Config, findings: &mut Findings) {
         &config.ensemble.tls.settings,
         &config.metrics.tls,
     ];
-    for store in settings.into_iter().filter_map(|tls| tls.key_store.as_ref()) {
+    for store in settings
+        .into_iter()
+        .flat_map(|tls| tls.key_store.iter().chain(&tls.client_key_store))
+    {
         files.push(store.path.clone());
         match &store.password {
             Password::File(path) => files.push(path.clone()),
