@@ -22,13 +22,10 @@ use crate::watch::WatchMode;
 ///
 /// Without a limit, a small request could exhaust the server's memory by reading the same znode many times. The largest
 /// result in the reply is exempt, because the client could fetch it with a plain getChildren anyway.
-///
-/// Java ZooKeeper has no such limit. It can run out of memory building a reply that its own clients would, by default,
-/// reject as too long.
 const MULTI_READ_FACTOR: usize = 4;
 /// A multiRead may copy this much in any case, if the memory for replies allows it. Pulsar reads up to 1,000 znodes at once,
 /// and cannot split a batch that is refused. To copy so much holds up the writes for about 15 ms.
-pub const MULTI_READ_BYTES: usize = 16 << 20;
+const MULTI_READ_BYTES: usize = 16 << 20;
 /// Limit on the data of children that is copied into one reply, as a multiple of the maximum frame length.
 const LIST_DATA_FACTOR: usize = 64;
 /// A list that copies more data than this waits for a turn like a long list, so that few are built at a time.
@@ -57,7 +54,7 @@ impl LongRead {
 }
 
 /// Returns the reads in a request.
-fn reads_in<'r, 'a>(request: &'r Request<'a>) -> impl Iterator<Item = &'r ReadRequest<'a>> {
+pub(super) fn reads_in<'r, 'a>(request: &'r Request<'a>) -> impl Iterator<Item = &'r ReadRequest<'a>> {
     let (single, elements) = match request {
         Request::KeeperRead(read) => (Some(read), &[][..]),
         Request::MultiRead(multi) => (None, &multi.ops[..]),
@@ -237,10 +234,17 @@ impl Replica {
         LIST_DATA_FACTOR.saturating_mul(self.tree.settings().txn_bytes_max)
     }
 
+    /// Returns how much a multiRead may copy if the memory for replies allows it. `multiRead.maxResponseBytes` does not
+    /// count headers and stats, so it is added to the usual amount.
+    #[must_use]
+    pub fn multi_read_bytes(&self) -> usize {
+        MULTI_READ_BYTES.saturating_add(self.multi_read_limits.bytes_max.unwrap_or(0))
+    }
+
     fn budget(&self) -> Budget {
         let by_frames = MULTI_READ_FACTOR.saturating_mul(self.tree.settings().txn_bytes_max);
         Budget {
-            bytes_max: by_frames.max(MULTI_READ_BYTES.min(self.reply_bytes_max())),
+            bytes_max: by_frames.max(self.multi_read_bytes().min(self.reply_bytes_max())),
             total: 0,
             largest: 0,
         }

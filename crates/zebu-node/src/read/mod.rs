@@ -16,6 +16,7 @@ use zebu_proto::{AclList, ErrorCode, Id, Millis, OpCode, Perms, SessionId, Xid, 
 use zebu_tree::{NodeView, Tree, access};
 
 use self::keeper::Keeper;
+use self::limits::MultiReadLimits;
 use crate::auth;
 use crate::connection::Connection;
 use crate::deadlines::Deadlines;
@@ -25,6 +26,7 @@ use crate::room::MemoryShares;
 use crate::watch::{WatchMode, WatchTable, event_frame};
 
 mod keeper;
+pub(crate) mod limits;
 pub(crate) mod lists;
 pub(crate) mod many;
 pub(crate) mod split;
@@ -43,6 +45,7 @@ pub struct Replica {
     /// See [`Replica::tend_lists`].
     is_memory_tight: AtomicBool,
     keeper: Keeper,
+    multi_read_limits: MultiReadLimits,
 }
 
 /// Gives readers access to the watches.
@@ -120,6 +123,7 @@ impl Replica {
             memory: MemoryShares::UNLIMITED,
             is_memory_tight: AtomicBool::new(false),
             keeper: Keeper::off(),
+            multi_read_limits: MultiReadLimits::default(),
         }
     }
 

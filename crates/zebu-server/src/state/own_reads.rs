@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use zebu_node::{LIST_PORTION, LongRead, MULTI_READ_BYTES, SplitRead};
+use zebu_node::{LIST_PORTION, LongRead, SplitRead};
 
 use crate::connection::limits::Unfinished;
 
@@ -20,7 +20,7 @@ pub(crate) struct OwnReads {
     copying: AtomicUsize,
 }
 
-/// The right to build a reply of up to [`MULTI_READ_BYTES`], which no limit counts until it is complete.
+/// The right to build a reply of up to [`zebu_node::Replica::multi_read_bytes`], which no limit counts until it is complete.
 pub(crate) struct Copying<'a>(&'a AtomicUsize);
 
 impl Drop for Copying<'_> {
@@ -62,8 +62,8 @@ pub(crate) struct OwnRead {
 
 impl OwnReads {
     /// Lets as many threads build a long reply as fit into the memory for replies, and at least one.
-    pub(crate) fn begin_copying(&self, reply_bytes_max: usize) -> Option<Copying<'_>> {
-        let fits = |others: usize| (others < (reply_bytes_max / MULTI_READ_BYTES).max(1)).then_some(others + 1);
+    pub(crate) fn begin_copying(&self, replies_that_fit: usize) -> Option<Copying<'_>> {
+        let fits = |others: usize| (others < replies_that_fit.max(1)).then_some(others + 1);
         let begun = self.copying.try_update(Ordering::Relaxed, Ordering::Relaxed, fits);
         begun.ok().map(|_| Copying(&self.copying))
     }
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn long_replies_are_built_side_by_side_as_far_as_they_fit() {
         let reads = OwnReads::default();
-        let at_once = |mib: usize| Vec::from_iter(std::iter::from_fn(|| reads.begin_copying(mib << 20))).len();
-        assert_eq!([5, 21, 85, 21].map(at_once), [1, 1, 5, 1]);
+        let at_once = |fit: usize| Vec::from_iter(std::iter::from_fn(|| reads.begin_copying(fit))).len();
+        assert_eq!([0, 1, 5, 1].map(at_once), [1, 1, 5, 1]);
     }
 }

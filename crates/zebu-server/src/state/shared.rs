@@ -277,6 +277,14 @@ impl Shared {
         };
         memory.update(|used| used.tree = replica.tree().memory_bytes());
         replica.limit_memory(memory.shares.get());
+        let size = |limit: u64| usize::try_from(limit).unwrap_or(usize::MAX);
+        replica.limit_multi_reads(zebu_node::MultiReadLimits {
+            reads_max: config.limits.multi_read_max_ops.map(|limit| size(limit.get().into())),
+            bytes_max: config
+                .limits
+                .multi_read_max_response_bytes
+                .map(|limit| size(limit.get())),
+        });
         let limits = Limits::new(&config.limits, &config.request_throttle, clock).within(memory.shares.get());
         let connection_throttle = ConnectionThrottle::new(&config.connection_throttle, hash_seed);
         let frame_bytes_max = config.limits.jute_max_buffer_bytes as usize;

@@ -2,7 +2,7 @@
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
-use std::num::NonZeroU32;
+use std::num::{NonZeroU32, NonZeroU64};
 
 use zebu_proto::ErrorCode;
 use zebu_testkit::client::{Handshake, Op, Session};
@@ -238,6 +238,55 @@ fn multi_reads_of_large_nodes_are_answered_in_any_order() {
     assert_eq!(read(vec![list(), data()]), 0);
     assert_eq!(read(vec![list(); 33]), 0);
     assert_eq!(read(vec![list(); 34]), ErrorCode::BadArguments.code());
+}
+
+#[test]
+fn multi_read_follows_the_limits_of_java_only_where_they_are_set() {
+    let get = |path: &str, count| vec![Op::Get(path.into()); count];
+    let list = || vec![Op::Children("/a".into()).without_stat()];
+    // A name counts four bytes and its characters, and a failed read nothing.
+    let cases = [
+        (get("/missing", 5), true),
+        (get("/missing", 1001), false),
+        (get("/missing", 6), false),
+        ([get("/a", 2), list()].concat(), true),
+        ([get("/a", 2), list(), get("/a/äö", 1)].concat(), false),
+    ];
+    for is_limited in [true, false] {
+        let running = start(|config| {
+            config.limits.multi_read_max_ops = NonZeroU32::new(5).filter(|_| is_limited);
+            config.limits.multi_read_max_response_bytes = NonZeroU64::new(206).filter(|_| is_limited);
+        });
+        let mut client = client(&running).unwrap();
+        client.create("/a", &[7; 100]);
+        client.create("/a/äö", b"7");
+        for (reads, fits) in &cases {
+            let expected = if is_limited && !fits {
+                ErrorCode::BadArguments.code()
+            } else {
+                0
+            };
+            assert_eq!(
+                client.ask(&Op::MultiRead(reads.clone())).err,
+                expected,
+                "{}",
+                reads.len()
+            );
+        }
+    }
+}
+
+#[test]
+fn limit_on_a_multi_read_may_be_above_the_usual_bound() {
+    for (limit, expected) in [(0, ErrorCode::BadArguments.code()), (24_000_000, 0)] {
+        let running = start(|config| config.limits.multi_read_max_response_bytes = NonZeroU64::new(limit));
+        let mut client = client(&running).unwrap();
+        client.create("/a", &[7; 8000]);
+        assert_eq!(
+            client.ask(&Op::MultiRead(vec![Op::Get("/a".into()); 3000])).err,
+            expected
+        );
+    }
 }
 
 #[test]

@@ -190,6 +190,10 @@ impl<'a> Turn<'a> {
             session: self.session,
             ids: &self.ids,
         };
+        let is_new_multi_read = op == OpCode::MultiRead.code() && self.state.own_read.is_none();
+        if is_new_multi_read && self.refuse_multi_read(replica, &reader, frame, out) {
+            return Some((Manner::AtOnce, After::Open));
+        }
         if op_has(op, OpCode::has_listing)
             && let Some(listed) = self.read_names(replica, &reader, frame, out)
         {
@@ -209,7 +213,9 @@ impl<'a> Turn<'a> {
         }
         let (clients, mut _copying) = (&self.shared.clients, None);
         if op_has(op, OpCode::is_costly) && self.shared.memory.shares.get().is_limited() && may_copy_much(op, body) {
-            _copying = clients.own_reads.begin_copying(clients.limits.reply_bytes_max());
+            _copying = clients
+                .own_reads
+                .begin_copying(clients.limits.reply_bytes_max() / replica.multi_read_bytes());
             if _copying.is_none() {
                 self.has_continued_read = true;
                 return None;

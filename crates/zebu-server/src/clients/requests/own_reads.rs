@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use zebu_node::{Listed, MemoryShares, Reader, Replica, Rope, SplitRefusal};
+use zebu_node::{Exceeded, Listed, MemoryShares, Reader, Replica, Rope, SplitRefusal};
 use zebu_proto::client::RequestFrame;
 
 use super::Turn;
@@ -30,9 +30,32 @@ impl Turn<'_> {
         let outcome = replica.read_names(&shared.watches, reader, frame, lacks_room, out);
         if outcome == Some(Listed::Refused) {
             let event = "getChildren refused: the names do not fit into the memory; raise the memory limit, at least until they are deleted";
-            warn(shared, self.conn, event);
+            warn(shared, self.conn, shared.clients.split_bytes_max, event);
         }
         outcome
+    }
+
+    /// See [`Replica::refuse_multi_read`]. Returns whether the request was refused.
+    pub(super) fn refuse_multi_read(
+        &self,
+        replica: &Replica,
+        reader: &Reader<'_, ConnHandle>,
+        frame: &RequestFrame<'_>,
+        out: &mut Rope,
+    ) -> bool {
+        let (limit, event) = match replica.refuse_multi_read(reader, frame.xid, frame.body, out) {
+            None => return false,
+            Some(Exceeded::Reads(limit)) => (
+                limit,
+                "multiRead refused: it has too many reads; read fewer znodes at a time, or raise multiRead.maxOps",
+            ),
+            Some(Exceeded::Bytes(limit)) => (
+                limit,
+                "multiRead refused: its reply would be too long; read fewer znodes at a time, or raise multiRead.maxResponseBytes",
+            ),
+        };
+        warn(self.shared, self.conn, limit, event);
+        true
     }
 
     /// Reads the next portion of `frame`, and returns whether its reply has been appended to `out`.
@@ -112,11 +135,11 @@ fn log_refusal(shared: &Shared, conn: &ConnHandle, why: SplitRefusal) {
             "multiRead refused: its reply would be too long; read fewer znodes at a time (in ClickHouse, lower max_block_size), or raise the memory limit if there is one"
         }
     };
-    warn(shared, conn, event);
+    warn(shared, conn, shared.clients.split_bytes_max, event);
 }
 
-fn warn(shared: &Shared, conn: &ConnHandle, event: &'static str) {
-    let (peer, limit) = (conn.peer, shared.clients.split_bytes_max);
+fn warn(shared: &Shared, conn: &ConnHandle, limit: usize, event: &'static str) {
+    let peer = conn.peer;
     if shared.clients.faults.remember(peer.ip(), event, Instant::now()) {
         tracing::warn!(target: LOG_TARGET, %peer, limit, "{event}; repetitions are logged at level debug");
     } else {
