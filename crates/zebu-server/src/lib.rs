@@ -66,6 +66,7 @@ pub use self::server::Server;
 // Helpers of the command `zebu`.
 #[doc(hidden)]
 pub use self::{
+    base::listeners::bind as open_port,
     base::own_address::{loopback_only, missing_address},
     base::procfs::{free_in_control_group, free_memory_bytes},
     connection::users::known_logins,

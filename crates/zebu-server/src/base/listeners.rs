@@ -8,11 +8,11 @@ use zebu_config::Listen;
 
 use crate::base::start_error::StartError;
 
-/// Opens a client port.
+/// Opens a port. Without a host, it is open at all addresses.
 ///
 /// # Errors
 /// If the address is already in use or does not belong to this machine.
-pub(crate) fn bind(listen: Listen, backlog: Option<u32>) -> Result<TcpListener, StartError> {
+pub fn bind(listen: Listen, backlog: Option<u32>) -> Result<TcpListener, StartError> {
     let any = SocketAddr::from((Ipv6Addr::UNSPECIFIED, listen.port));
     match listen.host {
         Some(host) => bind_to(SocketAddr::from((host, listen.port)), backlog),

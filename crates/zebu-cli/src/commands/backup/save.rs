@@ -1,6 +1,7 @@
 //! `zebu backup save`.
 
-use std::net::TcpListener;
+use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
@@ -11,7 +12,8 @@ use signal_hook::flag;
 use tracing::level_filters::LevelFilter;
 use zebu_backup::archive::Part;
 use zebu_backup::save::{Metrics, Save};
-use zebu_server::config::{Config, LogFormat};
+use zebu_server::StartError;
+use zebu_server::config::{Config, Listen, LogFormat};
 
 use super::{failed, help, moment, moment_json, print, target};
 use crate::common::exit_codes::Failure;
@@ -118,7 +120,7 @@ impl Options {
 
     fn run(&self, save: &Save) -> Result<Part, Failure> {
         let serve = |address: &String| {
-            let served = TcpListener::bind(address).and_then(|listener| save.metrics.clone().serve(listener));
+            let served = listen(address).and_then(|listener| save.metrics.clone().serve(listener));
             served.map_err(|error| failed(format!("cannot listen on {address} (--metrics HOST:PORT): {error}")))
         };
         let _http = self.metrics.as_ref().map(serve).transpose()?;
@@ -161,4 +163,35 @@ fn refuse_server(_: &str) -> Result<String, &'static str> {
 fn period(text: &str) -> Result<Duration, &'static str> {
     let duration = unbounded_duration(text).filter(|duration| duration.as_secs() > 0);
     duration.ok_or("expected a duration such as 90s, 15m, 12h, 7d or 4w")
+}
+
+/// Opens the port for metrics. As for a server, `0.0.0.0` also covers the machine's IPv6 addresses.
+fn listen(address: &str) -> io::Result<TcpListener> {
+    let Some(any) = address
+        .parse()
+        .ok()
+        .filter(|any: &SocketAddr| any.ip().is_unspecified())
+    else {
+        return TcpListener::bind(address);
+    };
+    let everywhere = Listen {
+        host: None,
+        port: any.port(),
+    };
+    zebu_server::open_port(everywhere, None).map_err(|error| match error {
+        StartError::Bind { source, .. } => source,
+        other => io::Error::other(other),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn wildcard_for_metrics_covers_ipv6_where_the_machine_has_it() {
+        let has_ipv6 = TcpListener::bind("[::]:0").is_ok();
+        assert_eq!(listen("0.0.0.0:0").unwrap().local_addr().unwrap().is_ipv6(), has_ipv6);
+        assert!(listen("127.0.0.1:0").unwrap().local_addr().unwrap().ip().is_loopback());
+    }
 }
