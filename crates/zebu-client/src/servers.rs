@@ -95,13 +95,22 @@ pub enum ServersError {
     /// A server's host is invalid. IPv6 addresses need brackets to separate them from the port.
     #[error("{0:?} is not a host; write an IPv6 address in brackets, as in [::1]:2181")]
     Host(String),
+    /// A server has a port, but no host.
+    #[error("{0:?} has no host; write HOST:PORT, as in localhost:2181")]
+    NoHost(String),
+    /// Several servers are separated by something other than commas.
+    #[error("{0:?} is not one server; put commas between servers")]
+    Separator(String),
+    /// A server is written as in a `server.N` line.
+    #[error("{0:?} has the ports between servers; write HOST:PORT with the port for clients, usually 2181")]
+    QuorumPorts(String),
     /// A server's host has only digits. The system would take 5 for the address 0.0.0.5.
     #[error(
         "{0:?} is a number, not a host; write HOST:PORT, as in localhost:2181, or put -- before a value that starts with -s"
     )]
     Number(String),
     /// The chroot, which starts at the connect string's first slash, is not a valid path.
-    #[error("{0:?} is not a valid path for a chroot")]
+    #[error("{path:?} is not a valid path for a chroot: {flaw}", path = .0, flaw = chroot_flaw(.0))]
     Chroot(String),
     /// The string asks for the SRV records of a name, as the client of ZooKeeper 3.10 can.
     #[error("dns-srv:// is not supported; name the servers: HOST:PORT,HOST:PORT")]
@@ -140,7 +149,8 @@ impl Servers {
             return Err(ServersError::Chroot(chroot.into()));
         }
         let hosts = hosts.split(',').map(str::trim).filter(|host| !host.is_empty());
-        let servers = hosts.map(parse_server).collect::<Result<Vec<_>, _>>()?;
+        let parse = |text| parse_server(text).map_err(|error| known_mistake(text).unwrap_or(error));
+        let servers = hosts.map(parse).collect::<Result<Vec<_>, _>>()?;
         if servers.is_empty() {
             return Err(ServersError::Empty(text.into()));
         }
@@ -159,6 +169,38 @@ impl fmt::Display for Servers {
         }
         f.write_str(&self.chroot)
     }
+}
+
+fn chroot_flaw(chroot: &str) -> &'static str {
+    match () {
+        () if chroot.contains("//") => "it has two slashes in a row",
+        () if chroot.ends_with('/') => "it ends with a slash",
+        () if chroot.split('/').any(|name| matches!(name, "." | "..")) => "a name cannot be . or ..",
+        () => "it has a character that no path may have",
+    }
+}
+
+/// Recognizes the usual mistakes in a server that cannot be parsed.
+fn known_mistake(text: &str) -> Option<ServersError> {
+    let is_port = |text: &str| text.parse::<u16>().is_ok();
+    let without_client_port = text.split(';').next()?;
+    let mistake = match without_client_port.split(':').collect::<Vec<_>>()[..] {
+        _ if text.parse::<Ipv6Addr>().is_ok() => ServersError::Host,
+        ["", port] if is_port(port) => ServersError::NoHost,
+        [host, quorum, election, ..] if is_port(quorum) && is_port(election) && !is_group(host) => {
+            ServersError::QuorumPorts
+        }
+        _ if text.contains([' ', ';']) => ServersError::Separator,
+        _ => return None,
+    };
+    Some(mistake(text.into()))
+}
+
+/// Returns whether `text` can be the first group of an IPv6 address.
+fn is_group(text: &str) -> bool {
+    text.trim_start_matches('[')
+        .bytes()
+        .all(|byte| byte.is_ascii_hexdigit())
 }
 
 fn parse_server(text: &str) -> Result<Server, ServersError> {
@@ -223,6 +265,19 @@ mod tests {
     }
 
     #[test]
+    fn invalid_chroot_is_refused_with_its_flaw() {
+        for (text, flaw) in [
+            ("a/x/", "ends with"),
+            ("a//x", "two slashes"),
+            ("a/x/..", ". or .."),
+            ("a/\u{1}", "character"),
+        ] {
+            let error = Servers::parse(text).unwrap_err().to_string();
+            assert!(error.contains(flaw), "{error}");
+        }
+    }
+
+    #[test]
     fn invalid_connect_strings_are_refused_with_the_wrong_part() {
         for (text, error) in [
             ("", ServersError::Empty(String::new())),
@@ -239,7 +294,15 @@ mod tests {
             ("[::1", ServersError::Host("[::1".into())),
             ("[::1]2181", ServersError::Host("[::1]2181".into())),
             ("[a]:1", ServersError::Host("[a]:1".into())),
-            (":2181", ServersError::Host(":2181".into())),
+            (":2181", ServersError::NoHost(":2181".into())),
+            ("a:1;b:2", ServersError::Separator("a:1;b:2".into())),
+            ("a:1 b:2", ServersError::Separator("a:1 b:2".into())),
+            (
+                "zk1:2888:3888;2181",
+                ServersError::QuorumPorts("zk1:2888:3888;2181".into()),
+            ),
+            ("2001:10:20::1", ServersError::Host("2001:10:20::1".into())),
+            ("zk://a:2181/app", ServersError::Url),
             ("dns-srv://_zookeeper._tcp.example.org/app", ServersError::Srv),
             ("a:1/x/", ServersError::Chroot("/x/".into())),
             ("a:1//x", ServersError::Chroot("//x".into())),

@@ -1,5 +1,6 @@
 //! Errors that prevent a server from starting.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use thiserror::Error;
@@ -16,7 +17,7 @@ pub enum StartError {
     #[error("{0}{remedy}", remedy = remedy(.0))]
     Store(#[from] StoreError),
     /// A port that the server needs, such as a client port, cannot be opened.
-    #[error("cannot listen on {address}: {source}; if another program uses this port, stop it, or set another port")]
+    #[error("cannot listen on {address}: {source}; {}", bind_remedy(source))]
     Bind {
         /// The address that could not be bound.
         address: SocketAddr,
@@ -55,6 +56,16 @@ pub(crate) fn remedy(error: &StoreError) -> String {
             )
         }
         _ => String::new(),
+    }
+}
+
+/// Returns what helps if a port cannot be opened.
+pub(crate) fn bind_remedy(error: &std::io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::AddrInUse => "another program uses this port: stop it, or set another port",
+        ErrorKind::AddrNotAvailable => "set an address of this machine",
+        ErrorKind::PermissionDenied => "a port below 1024 needs root or CAP_NET_BIND_SERVICE: set a higher port",
+        _ => "check the address and the port",
     }
 }
 

@@ -21,6 +21,7 @@ use crate::state::shared::{ServerRole, Shared};
 
 mod answers;
 mod authentication;
+mod bad_login;
 mod last_close;
 mod linearizable;
 mod oversized;

@@ -26,6 +26,7 @@ use zebu_zab::LearnerId;
 
 use super::listening;
 use crate::base::listeners::canonical;
+use crate::base::start_error::bind_remedy;
 use crate::connection::admission::{Descriptors, User};
 use crate::state::events::NodeEvent;
 use crate::state::links::events::PeerEvent;
@@ -182,15 +183,21 @@ impl Listener {
         };
         let is_open = !open_at.is_empty();
         for error in &failures {
+            let remedy = match (error.kind(), self.port) {
+                (io::ErrorKind::AddrNotAvailable, LearnerPort::Quorum) => {
+                    "the address in this server's server.N line is not local; quorumListenOnAllIPs=true listens on all addresses"
+                }
+                _ => bind_remedy(error),
+            };
             match self.port {
                 _ if is_open => {
                     tracing::warn!(target: LOG_TARGET, %error, port = ?self.port, "the port could not be opened at all addresses; servers that use only the failed addresses cannot connect");
                 }
                 LearnerPort::Quorum => {
-                    tracing::error!(target: LOG_TARGET, %error, "the quorum port cannot be opened: no server can follow this one. The port may be in use, or the address in this server's server.N line is not local (quorumListenOnAllIPs=true listens on all addresses)");
+                    tracing::error!(target: LOG_TARGET, %error, remedy, "the quorum port cannot be opened: no server can follow this one");
                 }
                 LearnerPort::Observers => {
-                    tracing::error!(target: LOG_TARGET, %error, "the port for observers cannot be opened (observerMasterPort): observers cannot connect to this server until it follows another leader. The port may be in use");
+                    tracing::error!(target: LOG_TARGET, %error, remedy, "the port for observers cannot be opened (observerMasterPort): observers cannot connect to this server until it follows another leader");
                 }
             }
         }

@@ -59,9 +59,9 @@ pub(super) fn trouble(one: &Seen) -> Halt {
     match &one.served {
         Err(Refusal::Silent(why)) => Halt::Down(format!("{server} does not answer: {why}")),
         Err(Refusal::NotServing) => Halt::Down(format!("{server} has no leader; see zebu status")),
-        Err(Refusal::NotAllowed | Refusal::Nonsense(_)) => Halt::Refused(format!(
-            "{server} is not a client port, or needs TLS (--trust-store), or has reached maxCnxns (raise it, and send SIGHUP)"
-        )),
+        Err(refusal @ (Refusal::NotAllowed | Refusal::Nonsense(_))) => {
+            Halt::Refused(format!("{server} {}", refusal.advice()))
+        }
         Ok(_) => Halt::Refused(format!("{server}: {}", CallError::Unsupported)),
     }
 }

@@ -10,6 +10,7 @@ use zebu_proto::{ErrorCode, Id, OpCode, Xid, Zxid};
 use zebu_sasl::{SaslError, ServerExchange, Step};
 use zebu_tree::access::{self, SASL, SUPER};
 
+use super::bad_login::BadLogin;
 use super::{Flow, Handled, Requests, Turn, announced_bytes, op_has};
 use crate::base::java_text::Host;
 use crate::connection::conn::Conn;
@@ -146,11 +147,12 @@ impl Turn<'_> {
                     true => counts.ensemble_names_skipped.add(1),
                     false => counts.ensemble_names_matched.add(1),
                 }
-                Some(Vec::new())
+                Ok(Vec::new())
             }
             // The client was already authenticated by its certificate during the TLS handshake.
             Ok(Request::Auth { scheme, .. }) if scheme == access::X509 => {
-                self.ids.iter().any(|id| id.scheme == access::X509).then(Vec::new)
+                let has_certificate = self.ids.iter().any(|id| id.scheme == access::X509);
+                has_certificate.then(Vec::new).ok_or(BadLogin::NoCertificate)
             }
             Ok(Request::Auth {
                 scheme,
@@ -166,18 +168,17 @@ impl Turn<'_> {
                     self.conn.close(Close::AfterOutput);
                     return (used, Flow::Wait);
                 }
-                proved.ok()
+                proved.map_err(|_| BadLogin::DigestIsOff)
             }
             Ok(Request::Auth { scheme, auth }) => {
                 auth::authenticate(&self.shared.clients.auth, &scheme, auth, &address)
+                    .ok_or_else(|| BadLogin::with_scheme(&scheme))
             }
-            _ => None,
+            _ => Err(BadLogin::Malformed),
         };
-        if !proved.is_some_and(|proved| self.conn.add_ids(proved)) {
+        if let Err(bad) = proved.and_then(|proved| self.conn.add_ids(proved).ok_or(BadLogin::TooManyIdentities)) {
             self.shared.stats.requests.auth_failed.add(1);
-            self.log_refusal(
-                "the client sent an auth packet with an invalid value, a disabled or unknown scheme, or the scheme x509 without a certificate",
-            );
+            bad.log(&self.shared.clients.faults, self.conn.peer);
             self.refuse(frame, ErrorCode::AuthFailed);
             return (used, Flow::Wait);
         }

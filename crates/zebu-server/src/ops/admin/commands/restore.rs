@@ -41,9 +41,12 @@ pub(super) async fn answer(admin: &Admin, shared: &Arc<Shared>, mut request: Req
     // The rate limit must not keep writes blocked.
     let is_urgent = task == Task::Abandon || shared.replica.read().tree().unfinished_restore().is_some();
     let turn = admin.restoring.clone().try_acquire_owned();
+    let error = match turn {
+        Ok(_) => "A snapshot was restored recently; try again later (admin.rateLimiterIntervalInMS)",
+        Err(_) => "Another snapshot is being restored; try again when that has ended",
+    };
     let Some(turn) = turn.ok().filter(|_| is_urgent || admin.restores.is_over()) else {
         shared.stats.admin.restores_limited.add(1);
-        let error = "Another snapshot is being restored, or was restored recently; try again later (admin.rateLimiterIntervalInMS)";
         return Answer::failure(StatusCode::TOO_MANY_REQUESTS, error);
     };
     match task {
