@@ -4,7 +4,7 @@ ours:
     commonAnnotations, commonLabels, config, configuration, containerPorts, containerSecurityContext, customLivenessProbe,
     customReadinessProbe, customStartupProbe, dataLogDir, diagnosticMode, dnsConfig, dnsPolicy, drainSeconds, enableServiceLinks, enabled,
     existingConfigmap, extraDeploy, extraEnvVars, extraEnvVarsCM, extraEnvVarsSecret, extraVolumeMounts, extraVolumes,
-    fourlwCommandsWhitelist, fullnameOverride, global, heapSize, hostAliases, image, initContainers, initLimit, jobAnnotations,
+    fourlwCommandsWhitelist, fullnameOverride, global, heapSize, helperResources, hostAliases, image, initContainers, initLimit, jobAnnotations,
     jvmFlags, kubeVersion, lifecycleHooks, listenOnAllIPs, livenessProbe, logLevel, maxClientCnxns, maxSessionTimeout, membership,
     metrics, minReadySeconds, minServerId, nameOverride, namespaceOverride, networkPolicy, nodeAffinityPreset, nodeSelector, pdb,
     persistence, podAffinityPreset, podAnnotations, podAntiAffinityPreset, podDisruptionBudget, podLabels, podManagementPolicy,

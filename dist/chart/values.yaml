@@ -215,6 +215,8 @@ backup:
 resources: {}
 # One of Bitnami's sizes, from nano to 2xlarge, or none.
 resourcesPreset: ""
+# For the Jobs and the sidecar `members`, which otherwise request 10m or less. A LimitRange may need more.
+helperResources: {}
 
 # These defaults meet the Pod Security Standard `restricted`.
 podSecurityContext:

@@ -158,6 +158,17 @@ def test_probes_of_bitnamis_image_need_no_shell(script):
     assert pod_of(objects)["containers"][0]["readinessProbe"] == expected
 
 
+@pytest.mark.parametrize("membership", ["jobs", "pods"])
+def test_two_values_set_the_resources_of_every_container(membership):
+    wanted = {"requests": {"cpu": "300m"}}
+    backup = {"enabled": True, "existingClaim": "backups"}
+    objects = render(replicaCount=3, membership=membership, backup=backup, resources=wanted, helperResources=wanted)
+    pods = [pod_of(objects, name) for name, one in objects.items() if "template" in one.get("spec", {})]
+    containers = [one for pod in pods for one in pod["containers"] + pod.get("initContainers", [])]
+    assert len(containers) > 2
+    assert [one["name"] for one in containers if one["resources"] != wanted] == []
+
+
 def test_jobs_use_the_service_account():
     objects = render(**PROTECTED, membership="jobs", serviceAccount={"name": "mine"})
     assert [pod_of(objects, name)["serviceAccountName"] for name in objects if name.startswith("Job")] == ["mine"] * 3

@@ -94,7 +94,7 @@
     - pod
     - attend
     {{- include "zebu.memberArguments" . | nindent 4 }}
-  resources: {requests: {cpu: 5m, memory: 16Mi}, limits: {cpu: 500m, memory: 128Mi}}
+  resources: {{ include "zebu.helperResources" (list . "5m" "16Mi") }}
   volumeMounts:
     - {name: zebu-chart, mountPath: /etc/zebu/chart}
     - {name: zebu-conf, mountPath: /conf, readOnly: true}

@@ -56,6 +56,12 @@ command: [zebu]
 {{- end }}
 {{- end }}
 
+{{/* Takes the root, and the CPU and memory that the container requests by default. */}}
+{{- define "zebu.helperResources" -}}
+{{- $default := dict "requests" (dict "cpu" (index . 1) "memory" (index . 2)) "limits" (dict "cpu" "500m" "memory" "128Mi") }}
+{{- (first .).Values.helperResources | default $default | toJson }}
+{{- end }}
+
 {{/* The images' variables have become settings, so the server must not get them. */}}
 {{- define "zebu.env" -}}
 {{- $all := list }}
@@ -188,7 +194,7 @@ spec:
     - name: {{ .step }}
       {{- include "zebu.container" .root | nindent 6 }}
       args: {{- toYaml .arguments | nindent 8 }}
-      resources: {requests: {cpu: 10m, memory: 32Mi}, limits: {cpu: 500m, memory: 128Mi}}
+      resources: {{ include "zebu.helperResources" (list .root "10m" "32Mi") }}
       volumeMounts:
         - {name: chart, mountPath: /etc/zebu/chart}
         {{- range $folder, $_ := .secrets }}
