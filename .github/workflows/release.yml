@@ -139,7 +139,10 @@ jobs:
       - name: Publish the release
         env:
           GH_TOKEN: ${{ github.token }}
-        run: gh release edit "$GITHUB_REF_NAME" --draft=false
+        # A version such as 1.0.0-rc.1 must not become the latest release.
+        run: |
+          case $GITHUB_REF_NAME in *-*) is_candidate=true ;; *) is_candidate=false ;; esac
+          gh release edit "$GITHUB_REF_NAME" --draft=false --prerelease="$is_candidate"
 
   # PyPI must know this workflow as a trusted publisher of zebu-server. The name zebu belongs to somebody else there.
   pypi:

@@ -147,7 +147,7 @@ pub fn run(context: &Context, options: &Options) -> Result<Tally> {
         let unfinished = files::scratch(context)?;
         kind.build(context, &binaries, unfinished.path())?;
         for name in files::list(unfinished.path())? {
-            let path = out.join(&name);
+            let path = out.join(release::published_name(&name));
             fs::rename(unfinished.path().join(name), &path)?;
             context.announce(&format!("{} ({} kB)", path.display(), path.metadata()?.len() / 1000));
         }

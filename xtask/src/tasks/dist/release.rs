@@ -98,3 +98,35 @@ impl Binary {
         Ok(minors.fold(GLIBC_MINOR, u32::max))
     }
 }
+
+/// Returns the name under which GitHub stores a file of a release, and `SHA256SUMS` must therefore list it. The name of a
+/// release candidate's package has a tilde, which GitHub replaces.
+pub(super) fn published_name(name: &Path) -> String {
+    name.to_string_lossy().replace('~', ".")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn package_of_a_candidate_is_named_as_on_github() {
+        assert_eq!(
+            published_name(Path::new("zebu_1.0.0~rc.1-1_amd64.deb")),
+            "zebu_1.0.0.rc.1-1_amd64.deb"
+        );
+    }
+
+    #[test]
+    fn only_a_candidate_is_published_as_a_prerelease() {
+        let workflow = include_str!("../../../../.github/workflows/release.yml");
+        let step = workflow.split("name: Publish the release").nth(1).unwrap();
+        let script = step.split("run: |").nth(1).unwrap().split("\n\n").next().unwrap();
+        for (tag, expected) in [("v1.0.0", "--prerelease=false"), ("v1.0.0-rc.1", "--prerelease=true")] {
+            let mut shell = Command::new("bash");
+            shell.arg("-c").arg(format!("gh() {{ echo \"$@\"; }}{script}"));
+            let said = shell.env("GITHUB_REF_NAME", tag).output().unwrap().stdout;
+            assert!(String::from_utf8(said).unwrap().contains(expected), "{tag}");
+        }
+    }
+}
