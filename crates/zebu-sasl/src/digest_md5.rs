@@ -80,8 +80,8 @@ pub(crate) fn check(
     let Some((password, secret)) = fitting else {
         return Err(SaslError::WrongPassword(shortened(&user)));
     };
-    // As in Java ZooKeeper, an ensemble member may not request an authorization identity (`authzid`) other than its own
-    // user name. An ordinary client may send any `authzid`, which is ignored.
+    // An ensemble member may not request an authorization identity (`authzid`) other than its own user name. An ordinary
+    // client may send any, as before Java ZooKeeper 3.9.7. It is ignored, so the client gains nothing.
     if service == Service::Servers && authzid.is_some_and(|other| other != user.as_bytes()) {
         return Err(SaslError::OtherUser(shortened(&user)));
     }

@@ -9,11 +9,12 @@ use anyhow::{Context as _, Result, bail};
 
 use crate::workspace::Workspace;
 
-/// The 3.9 release that most suites use, and from which their expected results were recorded.
-pub const MAVEN_VERSION: &str = "3.9.5";
+/// The release that zebu follows, and that most suites use.
+pub const MAVEN_VERSION: &str = "3.9.7";
 
-/// A later 3.9 release with stricter protection: it checks host names between servers, and ACLs in `setWatches`.
-pub const MAVEN_396_VERSION: &str = "3.9.6";
+/// The last 3.9 release that checks no host names between servers by default, and no ACLs in `setWatches`. The results of
+/// the Java client's own tests were recorded with it.
+pub const MAVEN_395_VERSION: &str = "3.9.5";
 
 /// The newest 3.8 release. Before an ensemble is upgraded from 3.8 to 3.9, all its servers should run this release.
 pub const MAVEN_38_VERSION: &str = "3.8.6";
@@ -33,8 +34,8 @@ pub enum JavaVersion {
     Maven38,
     /// [`MAVEN_VERSION`] from Maven Central.
     Maven39,
-    /// [`MAVEN_396_VERSION`] from Maven Central.
-    Maven396,
+    /// [`MAVEN_395_VERSION`] from Maven Central.
+    Maven395,
 }
 
 impl JavaVersion {
@@ -44,7 +45,7 @@ impl JavaVersion {
             Self::Debian38 => "3.8.0",
             Self::Maven38 => MAVEN_38_VERSION,
             Self::Maven39 => MAVEN_VERSION,
-            Self::Maven396 => MAVEN_396_VERSION,
+            Self::Maven395 => MAVEN_395_VERSION,
         }
     }
 
@@ -55,7 +56,7 @@ impl JavaVersion {
     pub fn class_path(self, workspace: &Workspace) -> Result<OsString> {
         let jars = match self {
             Self::Debian38 => present(debian_jars())?,
-            Self::Maven38 | Self::Maven39 | Self::Maven396 => maven_jars(&self.maven_folder(workspace), self.number())?,
+            Self::Maven38 | Self::Maven39 | Self::Maven395 => maven_jars(&self.maven_folder(workspace), self.number())?,
         };
         std::env::join_paths(jars).context("a library's path holds a colon")
     }

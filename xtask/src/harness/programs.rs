@@ -122,7 +122,7 @@ pub(crate) fn servers(text: &str, servers: usize) -> Result<Vec<Product>> {
         Product::Java(JavaVersion::Maven39),
         Product::Java(JavaVersion::Maven38),
         Product::Java(JavaVersion::Debian38),
-        Product::Java(JavaVersion::Maven396),
+        Product::Java(JavaVersion::Maven395),
     ];
     if text == "mixed" {
         // Leave out Java 3.8.0, which loses acknowledged writes if the leader exits while another server joins

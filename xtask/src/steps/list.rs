@@ -645,7 +645,7 @@ pub const STEPS: &[Step] = &[
         run: Suites(&[
             "chaos --servers 5 --seconds 180 --haste 3 --seed $SEED",
             "chaos --haste 3 --linearizable-reads --seed $SEED",
-            "chaos --haste 3 --linearizable-reads --program zebu,java-3.9.5 --seed $SEED",
+            "chaos --haste 3 --linearizable-reads --program zebu,java-3.9.7 --seed $SEED",
         ]),
     },
     Step {
@@ -754,10 +754,10 @@ pub const STEPS: &[Step] = &[
         machine: Machine::Alone("servers are killed under full load, which sessions must survive"),
         run: Suites(&[
             // Java 3.8.0 sometimes does lose acknowledged writes here (ZOOKEEPER-4643, 4646).
-            "chaos --program java-3.9.5 --seed $SEED",
-            "migrate control --java 3.9.5 --rounds 1",
-            "reconfig control --java 3.9.5",
-            "lock --rounds 8 --program java-3.9.5",
+            "chaos --program java-3.9.7 --seed $SEED",
+            "migrate control --java 3.9.7 --rounds 1",
+            "reconfig control --java 3.9.7",
+            "lock --rounds 8 --program java-3.9.7",
         ]),
     },
     Step {

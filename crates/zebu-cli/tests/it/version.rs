@@ -12,7 +12,7 @@ fn version_names_the_commit_and_the_zookeeper_release() {
     let expected = [
         concat!("zebu ", env!("CARGO_PKG_VERSION")),
         concat!("commit ", env!("ZEBU_SOURCE_COMMIT")),
-        "behaves like Apache ZooKeeper 3.9.5",
+        "behaves like Apache ZooKeeper 3.9.7",
     ];
     let text = String::from_utf8(output.stdout).unwrap();
     assert_eq!(text.lines().collect::<Vec<_>>(), expected);

@@ -254,7 +254,7 @@ pub(crate) struct AcceptorExchange {
 impl AcceptorExchange {
     /// Processes the client's next message.
     ///
-    /// Like Java ZooKeeper, ignores the authorization identity requested by the client and uses the name in the ticket.
+    /// Ignores the authorization identity requested by the client and uses the name in the ticket.
     ///
     /// # Errors
     /// If the client cannot be authenticated. This ends the exchange.

@@ -8,12 +8,12 @@ use zebu_proto::WallMillis;
 
 /// The version string that the server reports. It starts with the compatible ZooKeeper release, so that clients can
 /// parse it, and ends with zebu's own version.
-const VERSION: &str = concat!("3.9.5-zebu-", env!("CARGO_PKG_VERSION"));
+const VERSION: &str = concat!("3.9.7-zebu-", env!("CARGO_PKG_VERSION"));
 /// The build date, in seconds since 1970-01-01. The build script takes it from `SOURCE_DATE_EPOCH`, the date of the
 /// current commit, or the current time, in that order of preference.
 const SOURCE_SECONDS: &str = env!("ZEBU_SOURCE_SECONDS");
 
-/// Returns the version and build date as shown to clients and monitoring tools: `3.9.5-zebu-0.1.0, built on 2026-02-11
+/// Returns the version and build date as shown to clients and monitoring tools: `3.9.7-zebu-0.1.0, built on 2026-02-11
 /// 20:18 UTC`. Setting `ZEBU_BUILT_ON` at build time overrides the date.
 #[must_use]
 pub fn version() -> String {

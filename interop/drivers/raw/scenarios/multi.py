@@ -270,3 +270,17 @@ def own_ephemerals(s):
         c.close_session()
         w.ping()
     w.get_children2(p)
+
+
+@scenario("multi/read-limits", profile="limit")
+def read_limits(s):
+    """At most 5 reads and 206 bytes. A name counts four bytes and its characters, and a failed read nothing."""
+    c = s.start()
+    p = s.root + "/n"
+    c.create(p, b"x" * 100)
+    c.create(p + "/äö", b"x")
+    c.multi_read([get_data(p + "/none")] * 5)
+    c.multi_read([get_data(p + "/none")] * 6)
+    c.multi_read([get_data(p), get_data(p), get_children(p)])
+    c.multi_read([get_data(p), get_data(p), get_children(p), get_data(p + "/äö")])
+    c.exists(p)

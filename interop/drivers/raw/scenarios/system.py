@@ -137,7 +137,7 @@ def use_quota(s, limits):
     c = s.start()
     q = s.root + "/q"
     c.create(q, b"1")
-    below = set_quota(c, q, limits, b"ignored")
+    below = set_quota(c, q, limits, b"count=9,bytes=9")
     c.get_data(below + "/zookeeper_limits")
     c.get_data(below + "/zookeeper_stats")
     for name in ("a", "b", "c"):

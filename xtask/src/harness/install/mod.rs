@@ -242,11 +242,8 @@ mod tests {
 
     #[test]
     fn each_pom_names_the_version_that_the_class_path_expects() {
-        let expected = format!(
-            "<zookeeper.version>{}</zookeeper.version>",
-            JavaVersion::Maven39.number()
-        );
-        for suite in ["maven", "java-clients"] {
+        for (suite, version) in [("maven", JavaVersion::Maven39), ("java-clients", JavaVersion::Maven395)] {
+            let expected = format!("<zookeeper.version>{}</zookeeper.version>", version.number());
             let pom = Workspace::locate().interop_source(suite).join("pom.xml");
             let text = fs::read_to_string(pom).unwrap();
             assert!(text.contains(&expected), "{text}");

@@ -17,7 +17,7 @@ use crate::harness::context::Context;
 use crate::harness::tools::{CARGO_DENY, COSIGN, MDBOOK, Tool, is_recent};
 
 /// The releases of [`Need::MavenZooKeeper`].
-const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven396];
+const RELEASES_39: [JavaVersion; 2] = [JavaVersion::Maven39, JavaVersion::Maven395];
 
 /// The programs of [`Need::ReleaseTools`].
 const RELEASE_TOOLS: [Tool; 2] = [COSIGN, MDBOOK];
@@ -318,7 +318,7 @@ pub(super) fn install_rest(context: &Context, need: Need) -> Result<()> {
         Need::MavenZooKeeper38 => downloads::install_maven_libraries(context, JavaVersion::Maven38),
         Need::JavaClientTests => {
             let folder = downloads::java_client_libraries(context.workspace());
-            downloads::copy_from_maven(context, need.what(), "java-clients", &folder, JavaVersion::Maven39)
+            downloads::copy_from_maven(context, need.what(), "java-clients", &folder, JavaVersion::Maven395)
         }
         Need::Dubbo => {
             let folder = downloads::dubbo(context.workspace());

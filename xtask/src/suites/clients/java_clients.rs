@@ -28,7 +28,7 @@ use zebu_testkit::workspace::Workspace;
 use zebu_testkit::zebu;
 
 /// The product whose results are the baseline.
-const MEASURE: Product = Product::Java(JavaVersion::Maven39);
+const MEASURE: Product = Product::Java(JavaVersion::Maven395);
 /// Number of parallel test processes. This can exceed the number of cores, because the tests spend most of their time
 /// waiting. Runs against Java servers use fewer processes, because JVMs are slow to start.
 const WORKERS_ZEBU: usize = 14;

@@ -107,7 +107,7 @@ fn long(context: &Context, options: &Options) -> Result<Tally> {
             &options.only,
         ])
         .env("PATH", env::join_paths(folders)?)
-        .env("JARS", JavaVersion::Maven39.maven_folder(workspace));
+        .env("JARS", JavaVersion::Maven395.maven_folder(workspace));
     if let Some(chart) = &options.bitnami {
         command.env("BITNAMI", path::absolute(chart)?);
     }
@@ -141,4 +141,16 @@ fn pytest(context: &Context, command: &mut process::Command) -> Result<Tally> {
     }
     ensure!(success || tally.failed > 0, "pytest could not run the tests");
     Ok(tally)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn manual_names_the_version_of_kubernetes_that_is_tested() {
+        let version = CLUSTER[0].strip_prefix("kubernetes-server=").unwrap();
+        let sentence = format!("tested on Kubernetes {},", version.rsplit_once('.').unwrap().0);
+        assert!(include_str!("../../../../docs/kubernetes.md").contains(&sentence));
+    }
 }

@@ -15,7 +15,7 @@ const PRODUCTS: [Product; 5] = [
     Product::Java(JavaVersion::Debian38),
     Product::Java(JavaVersion::Maven38),
     Product::Java(JavaVersion::Maven39),
-    Product::Java(JavaVersion::Maven396),
+    Product::Java(JavaVersion::Maven395),
 ];
 
 /// Runs the smoke test as a step of `cargo xtask test`, with one result for zebu and one per Java release.

@@ -453,8 +453,8 @@ fn prepare(workspace: &Workspace, options: &Options) -> Result<Bench> {
     let with_tls = options.parts.contains(&Part::Tls);
     let java = match options.java {
         Some(Java::Debian38) => JavaVersion::Debian38,
-        Some(Java::Maven39) => JavaVersion::Maven396,
-        None if with_tls => JavaVersion::Maven396,
+        Some(Java::Maven39) => JavaVersion::Maven39,
+        None if with_tls => JavaVersion::Maven39,
         None => JavaVersion::Debian38,
     };
     let with_zebu = |program: &PathBuf| {

@@ -67,7 +67,7 @@ fn command_that_fails_harms_nothing_and_its_advice_is_safe() {
             JavaVersion::Debian38,
             JavaVersion::Maven38,
             JavaVersion::Maven39,
-            JavaVersion::Maven396,
+            JavaVersion::Maven395,
         ];
         Product::Java(known.into_iter().find(|version| version.number() == number).unwrap())
     });

@@ -140,6 +140,8 @@ fn start(
         .line(format!("ssl.trustStore.location={certificates}/ca.pem"))
         // Enable TLS 1.2 for the 3.8 Java client, which lacks TLS 1.3. Java ZooKeeper 3.9 offers only 1.3 by default.
         .line("ssl.enabledProtocols=TLSv1.2,TLSv1.3")
+        // Java refuses DIGEST-MD5 otherwise.
+        .line("fips-mode=false")
         .line("authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider")
         .property("java.security.auth.login.config", &logins.display().to_string());
     fs::create_dir_all(directory).with_context(|| format!("cannot make {}", directory.display()))?;

@@ -35,7 +35,7 @@ pub struct Options {
     /// Random seed
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Implementation to run: zebu, java-3.9.5, java-3.8.6, java-3.8.0, java-3.9.6, or mixed (the first three); a
+    /// Implementation to run: zebu, java-3.9.7, java-3.8.6, java-3.8.0, java-3.9.5, or mixed (the first three); a
     /// comma-separated list is distributed round-robin across the servers
     #[arg(long, default_value = "zebu")]
     program: String,

@@ -1,4 +1,4 @@
-//! Known differences between Java ZooKeeper 3.9.5's responses and zebu's.
+//! Known differences between Java ZooKeeper 3.9.7's responses and zebu's.
 
 use std::collections::BTreeSet;
 

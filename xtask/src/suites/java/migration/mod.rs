@@ -187,7 +187,7 @@ pub fn step(context: &Context) -> Result<Tally> {
     let cases = [
         case([old, new, Product::Zebu], false),
         case(
-            [Product::Zebu, Product::Zebu, Product::Java(JavaVersion::Maven396)],
+            [Product::Zebu, Product::Zebu, Product::Java(JavaVersion::Maven395)],
             true,
         ),
     ];
@@ -243,7 +243,7 @@ pub fn step_with_protection(context: &Context) -> Result<Tally> {
         requests: 100,
     };
     let cases = [
-        case([new, Product::Java(JavaVersion::Maven396), zebu], true, Sasl::No),
+        case([new, Product::Java(JavaVersion::Maven395), zebu], true, Sasl::No),
         case([zebu, zebu, new], false, Sasl::Password),
         case([old, zebu, zebu], true, Sasl::Password),
         case([old, new, zebu], false, Sasl::Kerberos),
@@ -295,7 +295,7 @@ fn versions(names: &[String]) -> Result<Vec<JavaVersion>> {
         JavaVersion::Debian38,
         JavaVersion::Maven38,
         JavaVersion::Maven39,
-        JavaVersion::Maven396,
+        JavaVersion::Maven395,
     ];
     let mut versions = Vec::new();
     for name in names {

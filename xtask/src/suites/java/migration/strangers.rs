@@ -62,7 +62,8 @@ fn ask_oddly(ensemble: &Ensemble, leader: Product) -> Result<()> {
         let searches = searches_for_a_leader(member.client())?;
         // A malformed `create` makes a Java 3.9 leader reuse a zxid and stop committing, even in a Java-only ensemble.
         // With such a leader, send this request only to zebu members, which do not forward it.
-        let freezes = program != Product::Zebu && leader == Product::Java(JavaVersion::Maven39);
+        let is_led_by_39 = matches!(leader, Product::Java(JavaVersion::Maven39 | JavaVersion::Maven395));
+        let freezes = program != Product::Zebu && is_led_by_39;
         let usual = requests.iter().filter(|(number, _)| !freezes || *number != CREATE);
         let is_guarded = program == Product::Zebu || leader == Product::Zebu;
         for (number, body) in usual.chain(fatal.iter().filter(|_| is_guarded)) {
