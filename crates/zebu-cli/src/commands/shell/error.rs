@@ -19,6 +19,8 @@ use crate::common::exit_codes::Failure;
 use crate::common::path::NodePath;
 use crate::common::protection::ProtectionError;
 
+const LOG_HAS_CAUSE: &str = "the server's log names the cause";
+
 /// Why a command failed.
 #[derive(Debug, Error)]
 #[non_exhaustive]
@@ -244,9 +246,11 @@ impl From<SubtreeError> for ShellError {
 /// What a request operates on: either a node or the session itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Target {
-    /// The request has no target node. Examples are `addauth` and `whoami`.
+    /// The request has no target node. An example is `whoami`.
     #[default]
     Session,
+    /// A login, with what to say if the server refuses it.
+    Login(&'static str),
     /// A node to read.
     Read(String),
     /// A node to change.
@@ -258,9 +262,18 @@ pub(crate) enum Target {
 }
 
 impl Target {
+    /// The server gives no reason for refusing a login, but the login itself shows some.
+    pub(crate) fn login(scheme: &str, auth: &str) -> Self {
+        Self::Login(match scheme {
+            "digest" if !auth.contains(':') => "digest takes user:password",
+            "sasl" => "addauth cannot log in by SASL; start the shell with --user or --jaas",
+            _ => LOG_HAS_CAUSE,
+        })
+    }
+
     pub(crate) fn path(&self) -> Option<&str> {
         match self {
-            Self::Session => None,
+            Self::Session | Self::Login(_) => None,
             Self::Read(path) | Self::Write(path) | Self::Create(path) | Self::Large(path) => Some(path),
         }
     }
@@ -313,7 +326,7 @@ impl ShellError {
             return self;
         };
         let target = match target {
-            Target::Session => Target::Session,
+            Target::Session | Target::Login(_) => target,
             Target::Read(path) => Target::Read(shown(&path)),
             Target::Write(path) => Target::Write(shown(&path)),
             Target::Create(path) => Target::Create(shown(&path)),
@@ -519,7 +532,7 @@ fn hint(error: &ClientError, target: &Target) -> Option<String> {
             Target::Write(path) | Target::Create(path) | Target::Large(path) => Some(format!(
                 "the change may or may not have been made: check with stat {path}, or for a sequential znode with ls of its parent. A Java server also closes the connection if a request exceeds its jute.maxbuffer"
             )),
-            Target::Session | Target::Read(_) => Some("try again".into()),
+            Target::Session | Target::Login(_) | Target::Read(_) => Some("try again".into()),
         },
         ClientError::SessionExpired | ClientError::AuthFailed | ClientError::Login(_) | ClientError::Closed => {
             Some("connect opens a new session".into())
@@ -563,7 +576,8 @@ fn hint_for_code(code: ErrorCode, target: &Target) -> Option<String> {
         ErrorCode::Unimplemented => {
             "the server does not support this: a ttl needs extendedTypesEnabled=true, reconfig an ensemble, some commands a newer release".into()
         }
-        ErrorCode::AuthFailed => "the password may be wrong, or the server may not support the scheme; digest takes user:password".into(),
+        ErrorCode::AuthFailed if let Target::Login(hint) = target => (*hint).into(),
+        ErrorCode::AuthFailed => LOG_HAS_CAUSE.into(),
         ErrorCode::ReconfigDisabled => "reconfigEnabled=true in the servers' configuration allows it".into(),
         ErrorCode::ReconfigInProgress => "another change is in progress; try again later".into(),
         ErrorCode::NewConfigNoQuorum => "start the new members first, and let them catch up".into(),

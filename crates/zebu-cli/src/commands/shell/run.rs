@@ -10,7 +10,7 @@ use zebu_proto::text;
 use super::acls;
 use super::command::{Command, DataForm, Members, Parsed, Reconfig, UsageError};
 use super::context::Context;
-use super::error::{On as _, ShellError, TransferError};
+use super::error::{On as _, ShellError, Target, TransferError};
 use super::events;
 use super::help;
 use super::outcome::Outcome;
@@ -198,7 +198,8 @@ impl Nodes<'_> {
         }
         let outcome = match command {
             Command::AddAuth { scheme, auth } => {
-                self.client.add_auth(&scheme, auth.as_bytes())?;
+                let refused = |error| ShellError::on(error, Target::login(&scheme, &auth));
+                self.client.add_auth(&scheme, auth.as_bytes()).map_err(refused)?;
                 Outcome::Done
             }
             Command::AddWatch { path, mode } => {

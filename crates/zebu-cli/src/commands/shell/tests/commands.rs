@@ -389,8 +389,9 @@ fn refused_credentials_are_an_error_and_the_session_continues() {
     shell.ok("create -e /mine");
     assert_eq!(
         shell.fails("addauth nosuch x"),
-        "Authentication failed\nthe password may be wrong, or the server may not support the scheme; digest takes user:password"
+        "Authentication failed\nthe server's log names the cause"
     );
+    assert!(shell.fails("addauth sasl ann:secret").ends_with("--user or --jaas"));
     // The failed `addauth` made the server close the connection. The session must survive on a new connection.
     assert_eq!(shell.ok("getEphemerals"), "[/mine]\n");
 }
