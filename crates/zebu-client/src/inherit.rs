@@ -110,13 +110,24 @@ impl<'a> NewZnode<'a> {
     /// Uses transactions, because separate requests in flight would continue below a parent that another client has
     /// just created with a stricter ACL.
     fn create_parents(&self, mut missing: &[&str], acl: &[Acl], created: &mut usize) -> Result<(), ClientError> {
-        let list = AclList::new(acl.to_vec());
+        let (list, mut count_max) = (AclList::new(acl.to_vec()), usize::MAX);
         while !missing.is_empty() {
-            let count = txn::fitting(missing.iter().map(|path| txn::bytes(path, None, acl)), txn::BYTES_MAX);
+            let sizes = missing.iter().take(count_max).map(|path| txn::bytes(path, None, acl));
+            let count = txn::fitting(sizes, txn::BYTES_MAX);
             let ops = missing[..count]
                 .iter()
                 .map(|path| txn::create(*path, Some(&[]), list.clone(), Owner::None));
-            self.client.multi(ops.collect()).map_err(|(_, error)| error)?;
+            match self.client.multi(ops.collect()) {
+                // Above `jute.maxbuffer`, zebu refuses the request, and Java closes the connection. If only the reply was
+                // lost, the next attempt finds the parents.
+                Err((None, ClientError::Refused(ErrorCode::BadArguments) | ClientError::ConnectionLost(_)))
+                    if count > 1 =>
+                {
+                    count_max = count / 4;
+                    continue;
+                }
+                outcome => outcome.map_err(|(_, error)| error)?,
+            }
             *created += count;
             missing = &missing[count..];
         }
