@@ -380,6 +380,37 @@ def small_folder_onto_a_large_subtree_is_refused_for_the_subtree(visit):
     cancel(visit)
 
 
+def folder_is_not_written_with_an_acl_that_its_parent_has_lost(visit):
+    as_superuser(visit)
+    create(visit, "/narrowed")
+    visit.open("/narrowed")
+    visit.press("Upload")
+    attach_folder(visit, {"settings/password": b"secret"})
+    visit.press("Preview")
+    visit.sees("dialog", "to create")
+    visit.client.set_acl("/narrowed", (23, "world", "anyone"))
+    confirm(visit, "Import")
+    visit.sees(DIALOG_PROBLEM, "An ACL at the target has changed since the preview")
+    cancel(visit)
+
+
+def restore_warns_of_an_acl_that_the_history_does_not_show(visit):
+    as_superuser(visit)
+    visit.client.create("/token", b"secret")
+    visit.client.set("/token", b"harmless")
+    visit.open("/token")
+    visit.press("Show history")
+    visit.press("Restore")
+    visit.sees("dialog", "Restore version 0?")
+    visit.client.set_acl("/token", (23, "world", "anyone"))
+    confirm(visit, "Restore")
+    visit.sees(DIALOG_PROBLEM, "The znode has got another ACL")
+    cancel(visit)
+    visit.press("Restore")
+    visit.sees("dialog", "This value may have had another ACL")
+    cancel(visit)
+
+
 def hashes_leave_room_for_the_permissions_on_a_phone(visit):
     as_superuser(visit)
     visit.client.create("/hashed", acl=(31, "digest", "administrator:Bx0TgWqmZk3HcJ8vNpYd5LrUeAs="))
@@ -440,6 +471,8 @@ CHECKS = [
     delete_stops_at_a_new_lock_unless_new_znodes_are_accepted,
     move_stops_at_a_new_znode,
     value_from_under_another_acl_is_restored_only_after_a_choice,
+    restore_warns_of_an_acl_that_the_history_does_not_show,
+    folder_is_not_written_with_an_acl_that_its_parent_has_lost,
     new_child_shows_its_whole_path,
     open_znode_that_lost_its_only_child_shows_new_ones,
     lock_is_shown_anew_after_the_end_of_its_holder,

@@ -76,9 +76,10 @@ impl Members {
         self.0.lock().known.get(&sid).is_some_and(runs_java)
     }
 
-    /// Returns whether a member's last answer was that of Java ZooKeeper.
-    pub(super) fn has_java(&self) -> bool {
-        self.0.lock().known.values().any(runs_java)
+    /// Returns whether a member runs Java ZooKeeper, or has not said what it runs.
+    pub(super) fn may_have_java(&self) -> bool {
+        let may_run_java = |known: &Answer| runs_java(known) || !matches!(known, Ok(Some(_)));
+        self.0.lock().known.values().any(may_run_java)
     }
 
     /// Returns the member that claims to be the leader.

@@ -57,7 +57,7 @@ pub(super) fn status(shared: &Arc<Shared>, console: &Arc<Console>, request: &Req
         "needsLogin": !gate::changes_without_login(&shared.config, place::is_here(request)),
         "checksPasswords": shared.config.auth.checks_passwords,
         // Java matches no `sasl` entry to a `digest` login.
-        "namesUsers": shared.config.auth.checks_passwords && shared.config.sasl.acl_scheme && !console.members.has_java(),
+        "namesUsers": shared.config.auth.checks_passwords && shared.config.sasl.acl_scheme && !console.members.may_have_java(),
         "valueBytesMax": shared.clients.frame_bytes_max,
         "subtreeLimits": Limits::of(shared),
     })

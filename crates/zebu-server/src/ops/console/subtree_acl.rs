@@ -37,7 +37,8 @@ pub(super) async fn set(shared: &Arc<Shared>, console: &Console, caller: Caller,
         let compared = format!("{:x}", hash(&survey.replaced));
         if previewed.is_some_and(|previewed| previewed != compared) {
             return Err(conflict(
-                "Another client has changed an ACL since the preview. Nothing was changed.".to_owned(),
+                "Another client has created a znode or changed an ACL since the preview. Nothing was changed."
+                    .to_owned(),
             ));
         }
         let mut outcome = json!({

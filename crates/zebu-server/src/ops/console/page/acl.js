@@ -94,7 +94,9 @@ function fields(grant, remove) {
     // A hash covers the name too, so it fits no other user.
     const [hash, oldHash] = [id.value, grant.id].map((text) => text.split(":")[1]);
     const isWrong = isDigest && id.value !== grant.id && hash !== undefined && (hash === oldHash || !/^[A-Za-z0-9+/]{22,}={0,2}$/.test(hash));
-    id.setCustomValidity(isWrong ? "After the colon, ZooKeeper expects the hash of this user's password. Type only the name, and the password in its own field." : "");
+    const hasPassword = scheme.value === "sasl" && id.value !== grant.id && id.value.includes(":");
+    if (hasPassword) id.setCustomValidity("Type only the user's name. A password here would be stored, and shown to all who may read the ACL.");
+    else id.setCustomValidity(isWrong ? "After the colon, ZooKeeper expects the hash of this user's password. Type only the name, and the password in its own field." : "");
   };
   scheme.addEventListener("input", adapt);
   id.addEventListener("input", adapt);

@@ -4,7 +4,7 @@
 import { element, setAttribute, setText, table, updateRows } from "./dom.js";
 import { clientName, counted, duration, figure, number, watchesOf } from "./format.js";
 import { pathLink, sessionLink } from "./links.js";
-import { read } from "./server.js";
+import { isServing, read } from "./server.js";
 
 const REFRESH_MS = 3000;
 const PORTION = 100;
@@ -70,7 +70,7 @@ export class Clients {
 
   fill({ clients, connections, sessions }) {
     setText(this.headline, counted(connections, "client is connected to this server", "clients are connected to this server"));
-    setText(this.detail, `The ensemble has ${counted(sessions, "session", "sessions")}.`);
+    setText(this.detail, isServing() ? `The ensemble has ${counted(sessions, "session", "sessions")}.` : "This server does not know the ensemble's sessions while it does not serve.");
     setAttribute(this.clients.whole, "hidden", clients.length === 0);
     setAttribute(this.more, "hidden", clients.length >= connections || clients.length < this.shown);
     updateRows(this.clients.body, CLIENTS, clients, (client) => [

@@ -25,7 +25,7 @@ const FATES = { container: "It is a container, so the server will then delete it
  * @returns {Promise<boolean>}
  */
 export async function askForDelete(path, stat, remember) {
-  if (stat.numChildren > 0) return askForMany("Delete this subtree?", { path }, stat, howToUndo(path, stat));
+  if (stat.numChildren > 0) return askForMany("Delete this subtree?", { path }, howToUndo(path, stat));
   const remove = async () => {
     const last = await readNode(path, SHOWN_BYTES_MAX).catch(() => null);
     const outcome = await change("DELETE", "node", { path, version: ANY_VERSION, czxid: stat.czxid })
@@ -38,7 +38,7 @@ export async function askForDelete(path, stat, remember) {
   if (!(outcome instanceof Error)) return outcome !== null;
   // The node has got children since the question.
   const remarks = [...howToUndo(path, { ...stat, numChildren: 1 }), element("p", { class: "problem", role: "alert" }, outcome.message)];
-  return askForMany("Delete this subtree?", { path }, stat, remarks);
+  return askForMany("Delete this subtree?", { path }, remarks);
 }
 
 /**
@@ -47,7 +47,7 @@ export async function askForDelete(path, stat, remember) {
  * @param {Stat} stat
  */
 export function askForClearing(path, stat) {
-  return askForMany("Delete everything below this znode?", { path, onlyBelow: true }, stat, [
+  return askForMany("Delete everything below this znode?", { path, onlyBelow: true }, [
     element("p", { class: "path" }, visible(childPath(path, "…"))),
     element("p", {}, FATES[stat.kind ?? ""] ?? "The znode itself stays, with its data, ACL and sequence counter."),
     element("p", {}, DOWNLOAD_FIRST),
@@ -57,20 +57,21 @@ export function askForClearing(path, stat) {
 /**
  * @param {string} title
  * @param {{ path: string, onlyBelow?: true }} extent
- * @param {Stat} stat of the node at that path
  * @param {HTMLElement[]} remarks follow the preview
  */
-async function askForMany(title, extent, stat, remarks) {
+async function askForMany(title, extent, remarks) {
   const shown = element("div", { class: "preview" });
   const newcomers = newcomersChoice("delete");
   let compared = "";
+  let czxid = "";
   const renew = async () => {
+    ({ czxid } = (await read("node", { path: extent.path, bytes: 0 })).stat);
     /** @type {Preview} */
     const preview = await read("subtree", extent);
     ({ compared } = preview);
     shown.replaceChildren(...describe(preview));
   };
-  const remove = () => change("DELETE", "subtree", { ...extent, version: ANY_VERSION, czxid: stat.czxid, ...(!newcomers.box.checked && { compared }) })
+  const remove = () => change("DELETE", "subtree", { ...extent, version: ANY_VERSION, czxid, ...(!newcomers.box.checked && { compared }) })
     .catch((error) => unlessGone(extent.path, error));
   await renew();
   return (await ask(title, [shown, ...remarks, newcomers.field], "Delete", () => orNewPreview(remove, renew), { style: "danger" })) !== null;

@@ -35,6 +35,7 @@ export const mustBeNamed = () => !latest.isHere && !isSuperuser() && !login?.isK
 export const checksPasswords = () => latest.checksPasswords ?? false;
 /** Whether an ACL can name a known user without the password. */
 export const namesUsers = () => latest.namesUsers ?? false;
+export const isServing = () => latest.members?.find(({ isSelf }) => isSelf)?.isServing ?? true;
 export const nodeCount = () => latest.nodes ?? 0;
 export const subtreeLimits = () => latest.subtreeLimits;
 /** The number of changes that this page has made, or null during a change, when a read may or may not show it. */
@@ -78,7 +79,10 @@ export async function change(method, name, parameters, body) {
     const answer = await request(method, name, parameters, { body });
     // Apart from a single value, PUT sets only ACLs.
     if (name === "node") ownChanges.push((path) => path === answer.path);
-    else if (!parameters.dryRun && method !== "PUT" && answer.path) {
+    else if (!parameters.dryRun && name !== "move" && answer.firstNodes) {
+      // An upload or a copy leaves most of its target alone. Where the answer does not tell, another client is the safer guess.
+      ownChanges.push((path) => answer.firstNodes.some((node) => node.path === path && ["created", "updated"].includes(node.action)));
+    } else if (!parameters.dryRun && method !== "PUT" && answer.path) {
       const roots = name === "move" ? [parameters.path, answer.path] : [answer.path];
       ownChanges.push((path) => roots.some((root) => root === "/" || `${path}/`.startsWith(`${root}/`)));
     }

@@ -205,9 +205,8 @@ export class Tree {
   /** Reads the visible rows again if something has changed on the server. */
   async update(zxid) {
     if (zxid === this.zxid || Date.now() - this.refreshed < REFRESH_MS || !this.element.clientHeight) return;
-    const isFirst = this.zxid === null;
     this.zxid = zxid;
-    if (!isFirst) await this.refresh();
+    await this.refresh();
   }
 
   async refresh() {

@@ -194,14 +194,20 @@ export class Versions {
         return;
       }
       const newer = this.entries.slice(0, this.entries.indexOf(entry));
-      const hadOtherAcl = newer.some(({ action }) => ["setAcl", "create"].includes(action));
+      // The list shows neither what has happened since it was read, nor the ACLs of the values that only this page keeps.
+      const hadOtherAcl = newer.some(({ action }) => ["setAcl", "create"].includes(action)) || !hasSameAcl(stat, this.node?.stat)
+        || (entry.action === "seen" && JSON.stringify(entry.acl) !== JSON.stringify(node.acl));
       const question = [
         hadOtherAcl ? element("p", { class: "warning" }, "This value may have had another ACL. Everybody who may read the znode now will see it.") : null,
         element("p", {}, `The value of ${moment(entry.time)} is written as version ${stat.version + 1}. Clients see an ordinary change.`),
         syntaxWarning(present, value)?.element ?? null,
         difference(present, value, "What restoring changes"),
       ];
-      const write = () => change("PUT", "node", { path, version: stat.version, czxid: stat.czxid, null: entry.data === null }, value.raw);
+      const write = async () => {
+        const now = await read("node", { path, bytes: 0 });
+        if (!hasSameAcl(stat, now.stat)) throw new Error("The znode has got another ACL, or was replaced. Nothing was changed. Cancel, and begin again.");
+        return change("PUT", "node", { path, version: stat.version, czxid: stat.czxid, null: entry.data === null }, value.raw);
+      };
       if (!(await ask(`Restore version ${entry.version}?`, question, "Restore", write, { isWide: true }))) return;
       this.remember(node);
       // The list is read again, and the button that had the focus goes with it.
@@ -220,6 +226,7 @@ function whereMoreIs() {
   return `A member loses its older history when it receives the whole tree from the leader, as after a long absence. The other members may still have it, so open this znode in their consoles: ${others.join(", ")}.`;
 }
 
+const hasSameAcl = (stat, other) => stat.czxid === other?.czxid && stat.aversion === other.aversion;
 const valueOf = (entry) => parse(fromBase64(entry.data));
 
 async function view(entry) {
