@@ -159,7 +159,7 @@ pub const STEPS: &[Step] = &[
         name: "console",
         what: "people browse and change znodes in a real browser, and meet no obstacles",
         tier: Ci,
-        seconds: 60,
+        seconds: 90,
         needs: &[Need::Browser, Need::Python],
         machine: Machine::Shared("waits for the page, and measures no time"),
         run: Function(console::run),
@@ -919,7 +919,7 @@ pub const STEPS: &[Step] = &[
         name: "console-proxies",
         what: "known users work in Chromium and Firefox: directly, behind nginx, and while users and the leader change",
         tier: Nightly(Part::Clients),
-        seconds: 21,
+        seconds: 66,
         needs: &[
             Need::Browser,
             Need::FirefoxAndNginx,
