@@ -10,7 +10,7 @@ use zebu_proto::client::{MultiOp, Request, response};
 use zebu_proto::{AclList, ErrorCode, Owner, Perms, RequestedAcl};
 
 use super::chain::put_back;
-use super::plan::{Action, Found, Item, Plan, Summary};
+use super::plan::{Action, Found, Item, Kinds, Plan, Summary};
 use super::{Number, Rise, SubtreeError, access, rise, txn};
 use crate::{Client, ClientError, acl};
 
@@ -264,7 +264,9 @@ impl Plan {
     /// other nodes are approved for conditions, which cover the last round trip.
     pub(super) fn overtaken(&mut self, client: &Client, steps: &[Step]) -> Result<Option<String>, SubtreeError> {
         let (indexes, overwrites): (Vec<usize>, Vec<bool>) = self.data_set_by(steps).unzip();
-        for ((found, index), overwrites) in iter::zip(self.look_up(client, &indexes)?, &indexes).zip(overwrites) {
+        for ((found, index), overwrites) in
+            iter::zip(self.look_up(client, &indexes, Kinds::Skipped)?, &indexes).zip(overwrites)
+        {
             let item = &mut self.items[*index];
             let created = found.as_ref().and_then(Found::created).or(item.created);
             let fits = |found: Found| {
@@ -357,7 +359,7 @@ impl Plan {
         let indexes: Vec<usize> = groups.iter().map(|steps| steps[0].index()).collect();
         client.catch_up()?;
         let (mut rest, mut decided) = (Vec::new(), Vec::new());
-        for (found, steps) in iter::zip(self.look_up(client, &indexes)?, groups) {
+        for (found, steps) in iter::zip(self.look_up(client, &indexes, Kinds::Asked)?, groups) {
             let index = steps[0].index();
             let mut will_write = false;
             if let Step::Write(_) = steps[0] {
@@ -508,7 +510,7 @@ impl Plan {
                 return Err(SubtreeError::Stopped);
             }
             let mut acls = Vec::new();
-            for (found, index) in iter::zip(self.look_up(client, indexes)?, indexes) {
+            for (found, index) in iter::zip(self.look_up(client, indexes, Kinds::Skipped)?, indexes) {
                 let item = &self.items[*index];
                 if found.is_some_and(|found| found.must_keep_acl(item)) {
                     return Err(SubtreeError::Rewritten(item.node.path.clone()));

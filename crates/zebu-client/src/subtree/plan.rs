@@ -136,6 +136,13 @@ pub(super) struct Item {
     pub(super) rises: Vec<Rise>,
 }
 
+/// Whether a look at nodes includes their kinds, which takes one more request for each.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kinds {
+    Asked,
+    Skipped,
+}
+
 /// What the server shows of an existing node. A part is `None` if the client may not read it.
 pub(super) struct Found {
     /// Whether the data is that of the item's node. The data is not kept, because it may be large.
@@ -263,7 +270,7 @@ impl Plan {
                 part.extend((!is_missing[index]).then_some(index));
             }
             progress((before - rest.len()) as u64);
-            for (found, index) in iter::zip(self.look_up(client, &part)?, part) {
+            for (found, index) in iter::zip(self.look_up(client, &part, Kinds::Asked)?, part) {
                 self.decide(index, found.as_ref());
                 is_missing[index] = self.items[index].action == Action::Create;
             }
@@ -410,8 +417,13 @@ impl Plan {
         unverified.map(|item| item.node.path.as_str())
     }
 
-    /// Reads the items at `indexes` from the server.
-    pub(super) fn look_up(&self, client: &Client, indexes: &[usize]) -> Result<Vec<Option<Found>>, SubtreeError> {
+    /// Reads the items at `indexes` from the server. Only [`Plan::decide`] needs their kinds.
+    pub(super) fn look_up(
+        &self,
+        client: &Client,
+        indexes: &[usize],
+        kinds: Kinds,
+    ) -> Result<Vec<Option<Found>>, SubtreeError> {
         let nodes = || indexes.iter().map(|index| &self.items[*index].node);
         let requests = nodes().flat_map(|Node { path, data, .. }| {
             let get_data = |path| Request::GetData { path, watch: false };
@@ -423,13 +435,15 @@ impl Plan {
                 (get_data(path.into()), Some(data.as_ref().map_or(0, Vec::len))),
                 (Request::GetAcl { path: path.into() }, None),
                 (exists, None),
-                (get_data(kind::question(path).into()), Some(0)),
             ]
+            .into_iter()
+            .chain((kinds == Kinds::Asked).then(|| (get_data(kind::question(path).into()), Some(0))))
         });
         let mut answers = client.answers(requests);
         let found = nodes().map(|node| {
             let mut next = || answers.next().unwrap_or(Err(ClientError::Closed));
-            match found(&[next()?, next()?, next()?, next()?], node) {
+            let answers = [next()?, next()?, next()?];
+            match found(&answers, (kinds == Kinds::Asked).then(next).transpose()?, node) {
                 Ok(found) => Ok(Some(found)),
                 Err(ClientError::Refused(ErrorCode::NoNode)) => Ok(None),
                 Err(error) => Err(SubtreeError::Read(node.path.clone(), error)),
@@ -529,9 +543,12 @@ fn items(nodes: Vec<Node>) -> Result<Vec<Item>, SubtreeError> {
 
 /// Decodes the answers to getData, getACL, exists and the question for the kind. Each needs other permissions, depending
 /// on the release.
-fn found([data, acl, stat, kind]: &[Answer; 4], node: &Node) -> Result<Found, ClientError> {
+fn found([data, acl, stat]: &[Answer; 3], kind: Option<Answer>, node: &Node) -> Result<Found, ClientError> {
     let (acl, stat_of_acl) = if_permitted(acl, response::acl)?.unzip();
-    let kind = kind.as_deref().ok().map(response::data).transpose()?;
+    let kind = kind
+        .and_then(Result::ok)
+        .map(|body| response::data(&body))
+        .transpose()?;
     Ok(Found {
         has_same_data: if_permitted(data, response::data)?.map(|(data, _)| data == node.data),
         acl,

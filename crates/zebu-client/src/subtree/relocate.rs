@@ -18,7 +18,7 @@ use zebu_proto::{ErrorCode, Perms, path};
 
 use super::apply::{Step, Written};
 use super::guard::{Fate, Guard, Original, PIN_ADVICE, Stop, is_kept_pin};
-use super::plan::{Found, Item};
+use super::plan::{Found, Item, Kinds};
 use super::{
     Action, Changes, Existing, Plan, Reading, Subtree, SubtreeError, Summary, access, is_reserved, relative, txn,
 };
@@ -301,7 +301,12 @@ impl<'a> Move<'a> {
     /// Fails if one of the next znodes no longer has the copy that the plan has found.
     fn check_copies(&self, count: usize) -> Result<(), SubtreeError> {
         let indexes = Vec::from_iter(self.copied_before(&self.order[self.moved..][..count]));
-        for (found, index) in self.plan.look_up(self.client, &indexes)?.iter().zip(indexes) {
+        for (found, index) in self
+            .plan
+            .look_up(self.client, &indexes, Kinds::Skipped)?
+            .iter()
+            .zip(indexes)
+        {
             let node = &self.plan.items[index].node;
             if !found.as_ref().is_some_and(Found::may_be_copy) {
                 return Err(SubtreeError::Changed(node.path.clone()));
