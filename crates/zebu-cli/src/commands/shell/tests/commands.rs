@@ -391,9 +391,9 @@ fn refused_credentials_are_an_error_and_the_session_continues() {
         shell.fails("addauth nosuch x"),
         "Authentication failed\nthe server's log names the cause"
     );
-    assert!(shell.fails("addauth sasl ann:secret").ends_with("--user or --jaas"));
     // The failed `addauth` made the server close the connection. The session must survive on a new connection.
     assert_eq!(shell.ok("getEphemerals"), "[/mine]\n");
+    assert!(shell.fails("addauth sasl ann:secret").ends_with("--user or --jaas"));
 }
 
 #[test]
