@@ -144,7 +144,7 @@ test_restore_that_loses_its_quorum_is_sent_again() {
 test_deletion_in_the_console_is_undone() {
   begin "${admin[@]}"
   zebu rm /kept
-  soon advises 'To undo it.*(zebu history --from) DATA_DIR' bash -c 'http /console/subtree.js'
+  soon advises 'To undo it.*(zebu history --from) DATA_DIR' bash -c 'http /console/delete.js'
   # shellcheck disable=SC2086 # the words of the message
   advises $'To undo the last deletion: (zebu restore [^\n]*)' ${BASH_REMATCH[1]} data /kept
   eval "${BASH_REMATCH[1]/%-s SERVER/-s $ZEBU_SERVER}"
