@@ -19,7 +19,7 @@ const NEAR: Load = Load {
     request_bytes: 256 << 10,
     reply_bytes: 2 << 20,
 };
-/// Each such time in a round trip adds [`NEAR`] to the window once more, because those requests are on the wire.
+/// The window grows by [`NEAR`] for every 4 ms of the round trip, because the additional requests are on the wire.
 const TIME_PER_WINDOW: Duration = Duration::from_millis(4);
 const WINDOWS_MAX: usize = 4;
 /// What a value of unknown size counts as: the most at first, and less after each smaller one. A Java server holds all replies
