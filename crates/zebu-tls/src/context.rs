@@ -25,8 +25,8 @@ use crate::roles::{ByRole, UnfitKey};
 use crate::suites::Offer;
 use crate::trust::{Role, Trust, Verifier};
 use crate::{
-    ClientAuth, HostNames, KeyMaterial, Lifetime, Mismatch, Password, PeerCertificate, Records, StoreFile, TlsError,
-    TlsSettings, Validity,
+    ClientAuth, HostNames, KeyMaterial, Lifetime, Mismatch, Password, PeerCertificate, PrivateKeys, Records, StoreFile,
+    TlsError, TlsSettings, Validity,
 };
 
 /// Maximum number of servers for which a certificate name mismatch is logged. Each server is reported only once.
@@ -610,10 +610,9 @@ fn connecting(offer: &Offer, keys: Option<Arc<Keys>>, trust: &Arc<Trust>) -> Res
 /// Reads the keys of a key store. Warns about keys that cannot be used, and if a password is set for an unencrypted key,
 /// which Java ZooKeeper would reject.
 fn read_keys(file: &StoreFile) -> Result<Vec<KeyMaterial>, TlsError> {
-    let keys = file.load_keys()?;
-    let others = keys.iter().take(1).flat_map(|first| &first.unused);
-    for key in others.filter(|name| keys.iter().all(|key| key.name != **name)) {
-        tracing::warn!(store = %file.path.display(), key, "a private key is not used: it has no certificate of its own, another password, or an unsupported type");
+    let PrivateKeys { usable: keys, unused } = file.load_keys()?;
+    for problem in unused {
+        tracing::warn!(store = %file.path.display(), %problem, "a private key is not used");
     }
     if keys.iter().any(|key| key.has_unused_password) {
         tracing::warn!(store = %file.path.display(), "the private key is not encrypted, although the key store has a password; Java ZooKeeper refuses this: encrypt the key, or remove the password");

@@ -37,6 +37,6 @@ pub use peer::PeerCertificate;
 pub use records::Records;
 pub use roles::UnfitKey;
 pub use settings::{ClientAuth, HostNames, Mismatch, Password, StoreFile, StoreFormat, TlsSettings, Versions};
-pub use store::{KeyMaterial, Problem, StoreError};
+pub use store::{KeyMaterial, PrivateKeys, Problem, StoreError};
 pub use tokio_rustls::TlsStream;
 pub use validity::{Lifetime, Validity};

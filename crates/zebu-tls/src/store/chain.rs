@@ -11,16 +11,16 @@ use x509_parser::prelude::FromDer as _;
 use x509_parser::x509::SubjectPublicKeyInfo;
 use zebu_proto::Secret;
 
-use super::{Contents, KeyForm, KeyMaterial, Problem, SealedKey};
+use super::{Contents, KeyForm, KeyMaterial, PrivateKeys, Problem, SealedKey};
 use crate::validity::Validity;
 use crate::{name_constraints, signatures};
 
 /// Maximum length of the certificate chain sent to peers. OpenSSL and the JDK reject longer chains.
 const CHAIN_LENGTH_MAX: usize = 10;
 
-/// Returns each certificate that has a usable key, with that key and its chain. The result is not empty, and has the
-/// order of the keys in the store, except that certificates which are not valid now come last.
-pub(super) fn keys(contents: &Contents, password: &Secret, now: SystemTime) -> Result<Vec<KeyMaterial>, Problem> {
+/// Returns each certificate that has a usable key, with that key and its chain. They have the order of the keys
+/// in the store, except that certificates which are not valid now come last.
+pub(super) fn keys(contents: &Contents, password: &Secret, now: SystemTime) -> Result<PrivateKeys, Problem> {
     if contents.certificates.is_empty() && !contents.keys.is_empty() {
         return Err(Problem::NoCertificate);
     }
@@ -30,13 +30,13 @@ pub(super) fn keys(contents: &Contents, password: &Secret, now: SystemTime) -> R
         certificates.push(parsed.1);
     }
 
-    let (mut keys, mut problem) = (Vec::<KeyMaterial>::new(), None);
+    let (mut keys, mut problems) = (Vec::<KeyMaterial>::new(), Vec::new());
     let der = |index: usize| &contents.certificates[index].der;
-    for (at, sealed) in contents.keys.iter().enumerate() {
+    for sealed in &contents.keys {
         let (key, leaves) = match open(sealed, &certificates, password) {
             Ok(opened) => opened,
             Err(error) => {
-                problem.get_or_insert(error);
+                problems.push(error);
                 continue;
             }
         };
@@ -44,21 +44,22 @@ pub(super) fn keys(contents: &Contents, password: &Secret, now: SystemTime) -> R
             if keys.iter().any(|known| known.chain.first() == Some(der(leaf))) {
                 continue;
             }
-            let others = contents.keys.iter().enumerate().filter(|(index, _)| *index != at);
             keys.push(KeyMaterial {
                 key: key.clone_key(),
                 chain: chain(leaf, &certificates, now).into_iter().map(der).cloned().collect(),
                 validity: certificates[leaf].validity().into(),
                 name: sealed.name.clone(),
-                unused: others.map(|(_, other)| other.name.clone()).collect(),
                 has_unused_password: matches!(sealed.form, KeyForm::PlainPem(_)) && !password.is_empty(),
             });
         }
     }
     keys.sort_by_key(|key| !key.validity.includes(now));
     match keys.is_empty() {
-        true => Err(problem.unwrap_or(Problem::NoKey)),
-        false => Ok(keys),
+        true => Err(problems.into_iter().next().unwrap_or(Problem::NoKey)),
+        false => Ok(PrivateKeys {
+            usable: keys,
+            unused: problems,
+        }),
     }
 }
 

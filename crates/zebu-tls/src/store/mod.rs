@@ -37,10 +37,17 @@ pub struct KeyMaterial {
     pub validity: Validity,
     /// The key's name in the store.
     pub name: String,
-    /// Names of the store's other private keys.
-    pub unused: Vec<String>,
     /// Whether a password is configured even though the key is in an unencrypted PEM file.
     pub has_unused_password: bool,
+}
+
+/// The private keys of a store.
+#[derive(Debug)]
+pub struct PrivateKeys {
+    /// At least one. Those with a certificate that is valid now come first.
+    pub usable: Vec<KeyMaterial>,
+    /// Why each of the others cannot be used.
+    pub unused: Vec<Problem>,
 }
 
 impl StoreFile {
@@ -50,11 +57,14 @@ impl StoreFile {
     /// # Errors
     /// If the file or its password cannot be read, or the file has no usable key with a certificate.
     pub fn load_key(&self) -> Result<KeyMaterial, StoreError> {
-        Ok(self.load_keys()?.swap_remove(0))
+        Ok(self.load_keys()?.usable.swap_remove(0))
     }
 
-    /// Reads all usable private keys, at least one. Those with a certificate that is valid now come first.
-    pub(crate) fn load_keys(&self) -> Result<Vec<KeyMaterial>, StoreError> {
+    /// Reads all private keys.
+    ///
+    /// # Errors
+    /// See [`Self::load_key`].
+    pub fn load_keys(&self) -> Result<PrivateKeys, StoreError> {
         let password = self.password.read()?;
         self.contents(&password)
             .and_then(|contents| chain::keys(&contents, &password, SystemTime::now()))

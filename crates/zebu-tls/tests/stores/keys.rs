@@ -360,13 +360,21 @@ fn stores_without_a_usable_pair_are_refused() {
 }
 
 #[test]
-fn first_of_several_keys_is_taken_and_the_others_are_named() {
+fn first_of_several_keys_is_taken() {
     let material = store("two-keys.p12", PASSWORD).load_key().unwrap();
-    assert_eq!(
-        (&*material.name, &*material.unused),
-        ("second", &["third".to_owned()][..])
-    );
+    assert_eq!(material.name, "second");
     assert_eq!(subjects(&material.chain), ["CN=second"]);
+}
+
+#[test]
+fn key_that_is_not_used_has_its_reason() {
+    let folder = tempfile::tempdir().unwrap();
+    let both = folder.path().join("both.pem");
+    let texts = ["ed25519.pem", "not-together.pem"].map(|name| fs::read_to_string(path(name)).unwrap());
+    fs::write(&both, texts.concat()).unwrap();
+    let keys = store_at(both, "").load_keys().unwrap();
+    assert_eq!(keys.usable.len(), 1);
+    assert!(matches!(keys.unused[..], [Problem::NotTogether(_)]));
 }
 
 #[test]
