@@ -30,8 +30,12 @@ pub enum MoveRefusal {
     Busy,
     /// No follower could lead.
     NoSuccessor,
-    /// The server is unknown, an observer, or without weight.
-    NotEligible(Sid),
+    /// The configuration has no such server.
+    NoMember(Sid),
+    /// The server has no vote.
+    Observer(Sid),
+    /// The server's vote has the weight 0.
+    NoWeight(Sid),
     /// The server does not follow this leader.
     NotInSync(Sid),
     /// The server's disk is nearly full.
@@ -48,7 +52,9 @@ impl fmt::Display for MoveRefusal {
                 f.write_str("a handover, a reconfiguration or a restore is in progress; try again afterwards")
             }
             Self::NoSuccessor => f.write_str("no other voter is in sync with the leader and has disk space"),
-            Self::NotEligible(sid) => write!(f, "server {sid} cannot lead: it is not a voter, or has the weight 0"),
+            Self::NoMember(sid) => write!(f, "server {sid} is not a member of the ensemble"),
+            Self::Observer(sid) => write!(f, "server {sid} cannot lead: it is an observer"),
+            Self::NoWeight(sid) => write!(f, "server {sid} cannot lead: it has the weight 0"),
             Self::NotInSync(sid) => write!(f, "server {sid} is down, or not in sync with the leader"),
             Self::LacksRoom(sid) => write!(f, "the disk of server {sid} is nearly full"),
             Self::CannotBeNamed(sid) => write!(
@@ -193,7 +199,7 @@ impl Succession<'_> {
             .or(winner)
             .ok_or(MoveRefusal::NoSuccessor)?;
         match self.candidates.iter().find(|candidate| candidate.sid == sid) {
-            _ if !self.is_eligible(sid) => Err(MoveRefusal::NotEligible(sid)),
+            _ if !self.is_eligible(sid) => Err(self.why_not_eligible(sid)),
             None => Err(MoveRefusal::NotInSync(sid)),
             Some(candidate) if candidate.lacks_room => Err(MoveRefusal::LacksRoom(sid)),
             Some(_) if self.may_name(sid) => Ok((sid, Successor::Preferred(sid))),
@@ -216,6 +222,17 @@ impl Succession<'_> {
 
     fn is_eligible(&self, sid: Sid) -> bool {
         self.members.is_voter(sid) && self.members.may_lead(sid)
+    }
+
+    fn why_not_eligible(&self, sid: Sid) -> MoveRefusal {
+        let config = self.members.committed();
+        if config.is_participant(sid) {
+            MoveRefusal::NoWeight(sid)
+        } else if config.observers().any(|(observer, _)| observer == sid) {
+            MoveRefusal::Observer(sid)
+        } else {
+            MoveRefusal::NoMember(sid)
+        }
     }
 
     fn able(&self) -> impl Iterator<Item = &Candidate> {
@@ -263,7 +280,7 @@ mod tests {
             (3, None, Ok((Sid(2), Successor::Preferred(Sid(2))))),
             (1, None, Ok((Sid(3), Successor::Elected))),
             (1, Some(2), Err(MoveRefusal::CannotBeNamed(Sid(2)))),
-            (3, Some(4), Err(MoveRefusal::NotEligible(Sid(4)))),
+            (3, Some(4), Err(MoveRefusal::NoMember(Sid(4)))),
         ] {
             let succession = Succession {
                 members: &three_voters(),

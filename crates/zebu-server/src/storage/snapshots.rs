@@ -181,21 +181,48 @@ impl Work {
         }
     }
 
-    /// Waits until the transaction `last` is durable in the log. Returns `false` if the snapshot is abandoned or the
-    /// server stops in the meantime.
-    fn wait_for_log(&self, shared: &Shared, last: Zxid, purpose: Purpose) -> bool {
+    /// Waits until the transaction `last` is durable in the log.
+    fn wait_for_log(&self, shared: &Shared, last: Zxid, purpose: Purpose) -> Result<(), Unfinished> {
         let mut logged = self.logged.lock();
         while !self.is_over(shared, purpose) {
             if *logged >= last {
-                return true;
+                return Ok(());
             }
             // The log may be waiting for the room that this snapshot takes.
-            if shared.storage.disk_room.room().disk == Shortage::Exhausted || shared.has_node_ended() {
+            if shared.storage.disk_room.room().disk == Shortage::Exhausted {
+                return Err(Unfinished::DiskFull);
+            }
+            if shared.has_node_ended() {
                 break;
             }
             self.changed.wait_for(&mut logged, STOP_INTERVAL);
         }
-        false
+        Err(Unfinished::over(shared))
+    }
+}
+
+/// Why a snapshot was not written.
+#[derive(Debug, thiserror::Error)]
+enum Unfinished {
+    #[error("the server is stopping")]
+    Stopping,
+    #[error("the tree is being replaced")]
+    TreeReplaced,
+    #[error("the disk is nearly full")]
+    DiskFull,
+    #[error("memory is nearly full")]
+    MemoryFull,
+    #[error(transparent)]
+    Failed(#[from] StoreError),
+}
+
+impl Unfinished {
+    /// The reason for [`Work::is_over`].
+    fn over(shared: &Shared) -> Self {
+        match shared.is_stopping() || shared.has_node_ended() {
+            true => Self::Stopping,
+            false => Self::TreeReplaced,
+        }
     }
 }
 
@@ -517,9 +544,13 @@ fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<Sn
     let written = write(shared, work, &taken);
     drop(writing);
     drop(taken);
-    let Some(file) = written? else {
-        tracing::info!(target: LOG_TARGET, "snapshot abandoned: the server is stopping, its tree was replaced, or it has run out of room");
-        return Ok(None);
+    let file = match written {
+        Ok(file) => file,
+        Err(Unfinished::Failed(error)) => return Err(error),
+        Err(reason) => {
+            tracing::info!(target: LOG_TARGET, %reason, "snapshot abandoned");
+            return Ok(None);
+        }
     };
     let elapsed_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
     work.replayed.store(0, Ordering::Relaxed);
@@ -535,15 +566,14 @@ fn write_capture(shared: &Shared, work: &Work, taken: Taken) -> Result<Option<Sn
     Ok(Some(file))
 }
 
-/// Writes the snapshot file. Returns `None` if the snapshot is abandoned or the server stops in the meantime. A
-/// stopping server does not wait for a large snapshot.
-fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotFile>, StoreError> {
+/// Writes the snapshot file. A stopping server does not wait for a large snapshot.
+fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<SnapshotFile, Unfinished> {
     let Taken {
         capture, generation, ..
     } = taken;
     let (disks, memory) = (&shared.storage.disk_room, &shared.memory);
     if work.may_give_way && !disks.continues_snapshot(0, 0) {
-        return Ok(None);
+        return Err(Unfinished::DiskFull);
     }
     // The tree keeps the old data of the nodes that change during a snapshot. If memory was short before, abandoning
     // the snapshot would not help.
@@ -555,16 +585,16 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
     capture.encode_head(&mut piece);
     loop {
         if work.is_over(shared, taken.purpose) {
-            return Ok(None);
+            return Err(Unfinished::over(shared));
         }
         let more = writer.file_bytes() - std::mem::replace(&mut counted, writer.file_bytes());
         if work.may_give_way && !disks.continues_snapshot(more, piece.len() as u64) {
             let expected = disks.state().snapshot_bytes;
             disks.learn_snapshot_size(taken.tree_bytes, expected.max(counted + counted / 4));
-            return Ok(None);
+            return Err(Unfinished::DiskFull);
         }
         if work.may_give_way && had_memory && more > 0 && is_overfull() {
-            return Ok(None);
+            return Err(Unfinished::MemoryFull);
         }
         writer.write(&piece)?;
         piece.clear();
@@ -572,7 +602,7 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
         let is_done = {
             let replica = shared.replica.read();
             if shared.replica.tree_generation() != *generation {
-                return Ok(None);
+                return Err(Unfinished::TreeReplaced);
             }
             replica.tree().read_capture(capture, &mut piece, PIECE_BYTES)
         };
@@ -581,12 +611,10 @@ fn write(shared: &Shared, work: &Work, taken: &Taken) -> Result<Option<SnapshotF
             break;
         }
     }
-    if !work.wait_for_log(shared, capture.zxid(), taken.purpose) {
-        return Ok(None);
-    }
+    work.wait_for_log(shared, capture.zxid(), taken.purpose)?;
     let file = writer.finish(sections(shared, capture.zxid(), capture.digest()))?;
     disks.learn_snapshot_size(taken.tree_bytes, file.len);
-    Ok(Some(file))
+    Ok(file)
 }
 
 /// Returns the optional fields at the end of a snapshot file: the tree digest and the last zxid. `digest` is the tree

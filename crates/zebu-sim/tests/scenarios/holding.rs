@@ -109,7 +109,7 @@ fn a_leader_refuses_a_successor_that_could_not_lead() {
         ensemble.run_for(3000)?;
         for (asked, to, refusal) in [
             (healthy, healthy, Some(MoveRefusal::NotLeader)),
-            (leader, 5, Some(MoveRefusal::NotEligible(sid(5)))),
+            (leader, 5, Some(MoveRefusal::Observer(sid(5)))),
             (leader, down, Some(MoveRefusal::NotInSync(sid(down)))),
             (leader, full, Some(MoveRefusal::LacksRoom(sid(full)))),
             (leader, leader, None),

@@ -181,9 +181,12 @@ async fn move_leader(shared: &Shared, request: MoveLeader) -> Result<Handover, R
             tracing::info!(target: LOG_TARGET, %successor, "an operator moves the leadership");
             Ok(Handover { successor: successor.0 })
         }
-        Err(refusal @ (MoveRefusal::NotEligible(_) | MoveRefusal::CannotBeNamed(_))) => {
-            Err(invalid(refusal.to_string()))
-        }
+        Err(
+            refusal @ (MoveRefusal::NoMember(_)
+            | MoveRefusal::Observer(_)
+            | MoveRefusal::NoWeight(_)
+            | MoveRefusal::CannotBeNamed(_)),
+        ) => Err(invalid(refusal.to_string())),
         Err(refusal) => Err((StatusCode::CONFLICT, refusal.to_string())),
     }
 }
