@@ -171,13 +171,8 @@ impl fmt::Display for Servers {
     }
 }
 
-fn chroot_flaw(chroot: &str) -> &'static str {
-    match () {
-        () if chroot.contains("//") => "it has two slashes in a row",
-        () if chroot.ends_with('/') => "it ends with a slash",
-        () if chroot.split('/').any(|name| matches!(name, "." | "..")) => "a name cannot be . or ..",
-        () => "it has a character that no path may have",
-    }
+fn chroot_flaw(chroot: &str) -> String {
+    path::check(chroot).map_or_else(|flaw| flaw.to_string(), |()| String::new())
 }
 
 /// Recognizes the usual mistakes in a server that cannot be parsed.

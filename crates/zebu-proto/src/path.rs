@@ -19,6 +19,47 @@ pub fn is_valid(path: &str) -> bool {
     relative.split('/').all(is_valid_component)
 }
 
+/// The rule that an invalid path breaks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Flaw {
+    /// The path is empty or relative.
+    #[error("a path begins with a slash")]
+    NotAbsolute,
+    /// A name before a slash is empty.
+    #[error("it has two slashes in a row")]
+    DoubleSlash,
+    /// The last name is empty.
+    #[error("it ends with a slash")]
+    TrailingSlash,
+    /// A name is `.` or `..`.
+    #[error("a name cannot be . or ..")]
+    Dots,
+    /// A name has a character that Java stores as two surrogates.
+    #[error("ZooKeeper allows no emoji or other character above U+FFFF in a name, and “{0}” is U+{code:X}", code = u32::from(*.0))]
+    Supplementary(char),
+    /// A name has another forbidden character.
+    #[error("ZooKeeper does not allow the character U+{:04X} in a name", u32::from(*.0))]
+    Character(char),
+}
+
+/// Like [`is_valid`], for a path that a person has given.
+///
+/// # Errors
+/// With a rule that the path breaks.
+pub fn check(path: &str) -> Result<(), Flaw> {
+    if is_valid(path) {
+        return Ok(());
+    }
+    Err(match path.chars().find(|letter| !is_valid_char(*letter)) {
+        Some(letter @ '\u{10000}'..) => Flaw::Supplementary(letter),
+        Some(letter) => Flaw::Character(letter),
+        None if !path.starts_with('/') => Flaw::NotAbsolute,
+        None if path.contains("//") => Flaw::DoubleSlash,
+        None if path.ends_with('/') => Flaw::TrailingSlash,
+        None => Flaw::Dots,
+    })
+}
+
 /// Number of bytes that [`is_plain`] examines at once.
 const WORD: usize = 16;
 
@@ -128,6 +169,21 @@ mod tests {
             "/\u{1f600}",
         ] {
             assert!(!is_valid(path), "{path:?}");
+        }
+    }
+
+    #[test]
+    fn flaw_is_the_rule_that_the_path_breaks() {
+        for (path, expected) in [
+            ("/a/.b", Ok(())),
+            ("", Err(Flaw::NotAbsolute)),
+            ("/a//b", Err(Flaw::DoubleSlash)),
+            ("/a/", Err(Flaw::TrailingSlash)),
+            ("/a/../b", Err(Flaw::Dots)),
+            ("/a😀", Err(Flaw::Supplementary('😀'))),
+            ("/a\n", Err(Flaw::Character('\n'))),
+        ] {
+            assert_eq!(check(path), expected, "{path:?}");
         }
     }
 

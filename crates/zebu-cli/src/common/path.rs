@@ -81,9 +81,7 @@ impl PathError {
             Self::Empty => None,
             Self::Relative(path) => Some(format!("write /{path}")),
             Self::TrailingSlash(path) => Some(format!("write /{}", path.trim_matches('/'))),
-            Self::Component { .. } => {
-                Some("no part of a path is empty, . or .., or contains control characters".into())
-            }
+            Self::Component { path, .. } => path::check(path).err().map(|flaw| flaw.to_string()),
         }
     }
 }

@@ -228,15 +228,19 @@ fn parse_zxid(text: &str) -> Result<Zxid, &'static str> {
 }
 
 /// Reads the path of a node. A slash at the end is dropped.
-pub(crate) fn parse_path(text: &str) -> Result<String, &'static str> {
+pub(crate) fn parse_path(text: &str) -> Result<String, String> {
     let path = text.strip_suffix('/').filter(|path| path.len() > 1).unwrap_or(text);
-    let valid = zebu_proto::path::is_valid(path).then(|| path.to_owned());
-    valid.ok_or("expected the full path of a znode, such as /app/config")
+    match zebu_proto::path::check(path) {
+        Ok(()) => Ok(path.to_owned()),
+        Err(flaw) => Err(format!(
+            "expected the full path of a znode, such as /app/config: {flaw}"
+        )),
+    }
 }
 
 /// Returns [`parse_path`] as a parser for the command line.
 pub(crate) fn path_argument() -> impl TypedValueParser<Value = String> {
-    OsStringValueParser::new().try_map(|text| parse_path(&locale::typed_text(&text)?).map_err(String::from))
+    OsStringValueParser::new().try_map(|text| parse_path(&locale::typed_text(&text)?))
 }
 
 /// Prints what is unusual about the credentials for a bucket.

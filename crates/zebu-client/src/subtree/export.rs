@@ -126,9 +126,7 @@ pub(super) fn without_place(error: &serde_json::Error) -> String {
 /// Parses the document of a node. Also returns whether it says what the data is.
 pub(super) fn node(text: &str) -> Result<(Node, bool), String> {
     let record: Record = serde_json::from_str(text).map_err(|error| without_place(&error))?;
-    if !path::is_valid(&record.path) {
-        return Err(format!("{:?} is not a valid path", record.path));
-    }
+    path::check(&record.path).map_err(|flaw| format!("{:?} is not a valid path: {flaw}", record.path))?;
     if record.acl.is_empty() {
         return Err("the ACL is empty".into());
     }

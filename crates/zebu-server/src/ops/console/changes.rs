@@ -25,11 +25,7 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Call
     // The check comes before the session, whose start is a write too.
     change.check_trust(nodes::serving(shared)?.tree(), &caller, &path)?;
     let data = match body::receive(shared, &mut request, shared.clients.frame_bytes_max).await {
-        Err(Missed::Body(BodyError::TooLong(bytes_max))) => {
-            return Err(Refusal::bad_parameter(format!(
-                "The value is too large: the server's jute.maxbuffer allows {bytes_max} bytes. Nothing was changed."
-            )));
-        }
+        Err(Missed::Body(BodyError::TooLong(_))) => return Err(too_large(shared).and("Nothing was changed.")),
         arrived => arrived?,
     };
     let is_null = nodes::switch(&request, "null")?;
@@ -39,13 +35,34 @@ pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Call
         let data = (!is_null).then_some(data.bytes());
         match change {
             Change::Create(creation) => return creation.make(shared, caller, client, &path, data),
-            Change::SetData(expected) => _ = client.set_data(&path, data, expected.version(shared, &path)?)?,
+            Change::SetData(expected) => {
+                let written = client.set_data(&path, data, expected.version(shared, &path)?);
+                written.map_err(|error| refusal_of_write(shared, &path, error))?;
+            }
             Change::Delete(expected) => expected.delete(shared, client, &path)?,
         }
         Ok(json!({ "path": path }))
     };
     let own = OwnClient::new(shared, console, caller)?;
     own.change(shared, console, make).await
+}
+
+fn too_large(shared: &Shared) -> Refusal {
+    Refusal::bad_parameter(format!(
+        "The value is too large: the server's jute.maxbuffer allows {} bytes for a request, with its path and any ACL.",
+        shared.clients.frame_bytes_max
+    ))
+}
+
+/// The path is valid, so outside of `/zookeeper` only the size can be a bad argument.
+fn refusal_of_write(shared: &Shared, path: &str, error: ClientError) -> Refusal {
+    match error {
+        ClientError::Refused(ErrorCode::BadArguments) if subtree::is_reserved(path) => Refusal::bad_parameter(format!(
+            "The servers use {path} themselves, and do not take this value."
+        )),
+        ClientError::Refused(ErrorCode::BadArguments) => too_large(shared),
+        error => error.into(),
+    }
 }
 
 /// The node that the visitor has seen: the parameter `version`, and optionally `czxid`.
@@ -191,7 +208,8 @@ impl Creation {
                     Err(error) => return Err(error.into()),
                 }
             }
-            Ok(json!({ "path": client.create(path, data, acl.clone(), self.mode, -1)? }))
+            let created = client.create(path, data, acl.clone(), self.mode, -1);
+            Ok(json!({ "path": created.map_err(|error| refusal_of_write(shared, path, error))? }))
         };
         make_all().map_err(|refusal: Refusal| match made.len() {
             0 => refusal,

@@ -124,22 +124,7 @@ pub(super) fn path_of(request: &Request) -> Result<&str, Refusal> {
 
 /// Refuses an invalid path with the rule that it breaks.
 pub(super) fn check_path(path: &str) -> Result<(), Refusal> {
-    if path::is_valid(path) {
-        return Ok(());
-    }
-    let rule = match path.chars().find(|letter| !path::is_valid(&format!("/a{letter}a"))) {
-        Some(letter @ '\u{10000}'..) => format!(
-            "ZooKeeper allows no emoji or other character above U+FFFF in a name, and “{letter}” is U+{:X}.",
-            u32::from(letter)
-        ),
-        Some(letter) => format!(
-            "ZooKeeper does not allow the character U+{:04X} in a name.",
-            u32::from(letter)
-        ),
-        None if !path.starts_with('/') => "A path begins with a slash.".to_owned(),
-        None => "A name cannot be empty, “.” or “..”.".to_owned(),
-    };
-    Err(Refusal::bad_parameter("This is not a valid path.").and(rule))
+    path::check(path).map_err(|flaw| Refusal::bad_parameter(format!("This is not a valid path: {flaw}.")))
 }
 
 /// Returns a numeric parameter.

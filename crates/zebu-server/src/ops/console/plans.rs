@@ -143,6 +143,10 @@ pub(super) fn check(shared: &Shared, caller: &Caller, subtree: &Subtree, limits:
             new_acls.insert(node.path.as_str(), acl);
             continue;
         };
+        if !is_imported && nodes::kind(tree, &found).1.is_some() {
+            let text = format!("{} is ephemeral, so it cannot have children.", node.path);
+            return Err(Refusal::new(StatusCode::CONFLICT, "NoChildrenForEphemerals", text));
+        }
         // Even a node that is kept may get a higher counter or version.
         let changes = [Perms::WRITE, Perms::CREATE, Perms::DELETE, Perms::ADMIN];
         for wanted in changes.into_iter().filter(|_| is_imported) {
