@@ -247,6 +247,8 @@ fn previously_failing_seeds_pass() {
         ("swarm", &[760_170_560]),
         // A removed server stays out if Java has made the remaining voters forget the id.
         ("swarm", &[780_005_601, 780_013_974, 780_056_545]),
+        // So does an observer, and so does a voter that has waited for a Java leader to commit. An operator must act.
+        ("swarm", &[780_002_597, 760_018_308, 760_148_140]),
         // A leader that woke up after it was replaced answered an old handshake.
         ("swarm", &[780_066_479]),
         // The checks missed that an operator had moved a frozen leader, and that handshakes pile up at a blocked one.

@@ -38,21 +38,38 @@ impl World {
         purged.transpose().map(drop).or_else(|error| self.died(side, &error))
     }
 
-    pub(super) fn check_refusal(&self, index: usize, mismatch: Mismatch) -> Outcome<()> {
+    pub(super) fn check_refusal(&mut self, index: usize, mismatch: Mismatch) -> Outcome<()> {
         let Server { sid, private, .. } = &self.servers[index];
         let is_given_up = |zxid| private.has_damage && self.checker.may_insist_after.is_some_and(|end| zxid > end);
         let is_lacking =
             matches!(mismatch, Mismatch::Lacks(zxid) if self.checker.has_had_empty_leader || is_given_up(zxid));
         // A Java leader does not show its proposals. While it cannot commit them, a learner that has them can only wait.
         let is_waiting = matches!(mismatch, Mismatch::Ahead(zxid) if zxid > self.checker.state().0);
-        // Java passes no id on, so the remaining voters can agree on another one than a removed server has.
         let has_run_java = self.servers.iter().any(|server| server.private.has_run_java);
-        let is_removed = !self.newest_config().members.contains_key(sid);
-        let is_forgotten = mismatch == Mismatch::OtherEnsemble && has_run_java && is_removed;
-        match private.has_other_history || is_lacking || is_waiting || is_forgotten {
-            true => Ok(()),
-            false => Err(self.violation(format!("server {sid} refuses its own ensemble: {mismatch:?}"))),
+        // These are the two limits that `docs/identity.md` names for Java members.
+        let is_due_to_java = has_run_java
+            && match mismatch {
+                // After that wait, nothing may be left that shows whose proposals the leader has committed.
+                Mismatch::Unproven(zxid) => private.has_waited_for == Some(zxid),
+                // Java passes no id on, so the voters can agree on another one than a server without a vote has.
+                Mismatch::OtherEnsemble => !self.is_voter(index),
+                _ => false,
+            };
+        if !(private.has_other_history || is_lacking || is_waiting || is_due_to_java) {
+            return Err(self.violation(format!("server {sid} refuses its own ensemble: {mismatch:?}")));
         }
+        let is_member = self.newest_config().members.contains_key(sid);
+        let private = &mut self.servers[index].private;
+        private.needs_operator = is_due_to_java && is_member && !private.has_other_history;
+        if is_waiting {
+            private.has_waited_for = mismatch.lacked();
+        }
+        Ok(())
+    }
+
+    /// Returns a member that stays out because of Java, until an operator sets its data aside.
+    pub(super) fn member_that_needs_operator(&self) -> Option<usize> {
+        self.servers.iter().position(|server| server.private.needs_operator)
     }
 }
 

@@ -42,6 +42,10 @@ pub(super) struct Private {
     torn: Vec<(PathBuf, Vec<u8>, Vec<u8>)>,
     /// Whether a scenario has given the server the files of another history.
     pub(super) has_other_history: bool,
+    /// The server's last proposal at the time when it found a Java leader that had not committed it yet.
+    pub(super) has_waited_for: Option<Zxid>,
+    /// Whether the server stays out of its own ensemble because of Java.
+    pub(super) needs_operator: bool,
     /// Whether files were damaged, and no leader's tree has replaced them since. The server may not need them yet.
     pub(super) has_damage: bool,
     /// Whether a leader's tree has replaced the damaged files, and the rest of the repair is still to come.

@@ -361,8 +361,15 @@ impl World {
         let longer_ms = self.sync_limit_ms().saturating_sub(SYNC_TICKS * TICK_MS);
         let end = healed_at + RECOVERY_MS_MAX / 2;
         self.run_until(RECOVERY_MS_MAX + longer_ms, |world| {
-            world.all_serve() || world.plan.has_damage && world.now > end
+            world.all_serve()
+                || world.member_that_needs_operator().is_some()
+                || world.plan.has_damage && world.now > end
         })?;
+        if let Some(index) = self.member_that_needs_operator() {
+            self.wipe(index);
+            self.at(0, Event::Start(index));
+            return self.heal_and_wait();
+        }
         if !self.all_serve() {
             self.accept_loss_beside_empty_voter()?;
             let left_ms = (healed_at + RECOVERY_MS_MAX + longer_ms).saturating_sub(self.now);
