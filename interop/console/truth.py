@@ -389,9 +389,63 @@ def folder_is_not_written_with_an_acl_that_its_parent_has_lost(visit):
     visit.press("Preview")
     visit.sees("dialog", "to create")
     visit.client.set_acl("/narrowed", (23, "world", "anyone"))
+    visit.neighbour.sync()
     visit.press("Import")
-    visit.sees(DIALOG_PROBLEM, "An ACL at the target has changed since the preview")
-    cancel(visit)
+    visit.sees(DIALOG_PROBLEM, "Another client has changed a znode since the preview")
+    visit.sees(DIALOG_PROBLEM, "The preview now shows the present state")
+    visit.client.create("/narrowed/settings", acl=PROTECTED)
+    visit.neighbour.sync()
+    visit.press("Import")
+    visit.sees(".review", "1 to create")
+    same(children(visit, "/narrowed/settings"), [], "what was written")
+    confirm(visit, "Import")
+    same(schemes(visit, "/narrowed/settings/password"), ["ip"], "the ACL")
+
+
+def new_child_gets_no_acl_that_its_dialog_has_not_shown(visit):
+    as_superuser(visit)
+    visit.client.create("/mostly", acl=PROTECTED)
+    create(visit, "/mostly/public")
+    visit.open("/mostly")
+    visit.press("New child")
+    visit.fill("dialog input.path", "public/password")
+    visit.press("Create")
+    visit.sees(".review .warning", "/mostly/public has: Everybody (everything)")
+    visit.inspect("new-acl")
+    visit.client.set_acl("/mostly/public", (23, "world", "anyone"))
+    visit.neighbour.sync()
+    visit.press("Create with this ACL")
+    visit.sees(DIALOG_PROBLEM, "Another client has set the ACL of /mostly/public")
+    same(children(visit, "/mostly/public"), [], "what was created")
+    visit.press("Create with this ACL")
+    visit.arrives("/mostly/public/password")
+
+
+def editor_warns_of_an_acl_that_was_opened(visit):
+    as_superuser(visit)
+    visit.edit("/guarded", b"old")
+    visit.review("secret")
+    visit.client.set_acl("/guarded", (23, "world", "anyone"))
+    visit.sees(".conflict", "The znode now has: Everybody")
+    visit.press("Review and save")
+    visit.sees(".review .danger", "Save anyway")
+    visit.client.take_events()
+    same(visit.save("/guarded"), b"secret", "the value")
+
+
+def chosen_encoding_holds_for_bytes_that_are_utf_8_too(visit):
+    as_superuser(visit)
+    visit.client.create("/ambiguous", "a=状态".encode("gbk"))
+    visit.client.set("/ambiguous", "a=系统".encode("gbk"))
+    visit.open("/ambiguous")
+    visit.press("Show history")
+    visit.sees(".comparison", "From version 0")
+    visit.press("GBK")
+    visit.sees(".comparison", "a=状态")
+    visit.press("Edit data")
+    visit.client.take_events()
+    visit.review("a=系统 b=订单")
+    same(visit.save("/ambiguous"), "a=系统 b=订单".encode("gbk"), "the value")
 
 
 def restore_warns_of_an_acl_that_the_history_does_not_show(visit):
@@ -403,8 +457,9 @@ def restore_warns_of_an_acl_that_the_history_does_not_show(visit):
     visit.press("Restore")
     visit.sees("dialog", "Restore version 0?")
     visit.client.set_acl("/widened", (23, "world", "anyone"))
+    visit.neighbour.sync()
     visit.press("Restore")
-    visit.sees(DIALOG_PROBLEM, "The znode has got another ACL")
+    visit.sees(DIALOG_PROBLEM, "Another client has set the ACL of /widened")
     cancel(visit)
     visit.press("Restore")
     visit.sees("dialog", "This value may have had another ACL")
@@ -474,6 +529,9 @@ CHECKS = [
     restore_warns_of_an_acl_that_the_history_does_not_show,
     folder_is_not_written_with_an_acl_that_its_parent_has_lost,
     new_child_shows_its_whole_path,
+    new_child_gets_no_acl_that_its_dialog_has_not_shown,
+    editor_warns_of_an_acl_that_was_opened,
+    chosen_encoding_holds_for_bytes_that_are_utf_8_too,
     open_znode_that_lost_its_only_child_shows_new_ones,
     lock_is_shown_anew_after_the_end_of_its_holder,
     search_drops_a_deleted_znode,

@@ -74,6 +74,15 @@ impl Caller {
                 Closed::Certificate(cause) => shared.clients.faults.refused(peer, &format!("console: {cause}")),
                 _ if gate::is_kept_out(shared, &ids) => logins::note_refused(shared, &ids, peer),
                 _ => {}
+            })
+            .map_err(|closed| match closed {
+                Closed::NotProved | Closed::NotKnown if login.is_some() && shared.config.auth.checks_passwords => {
+                    Refusal {
+                        text: format!("The server has no user with this name and password. {closed}").into(),
+                        ..closed.into()
+                    }
+                }
+                closed => closed.into(),
             })?;
         Ok(Self {
             peer,

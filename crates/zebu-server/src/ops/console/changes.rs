@@ -9,16 +9,17 @@ use zebu_client::subtree::{self, ancestors};
 use zebu_client::{Client, ClientError};
 use zebu_http::{BodyError, Method, Request};
 use zebu_proto::{Acl, AclList, CreateMode, ErrorCode, Perms, Zxid, path};
-use zebu_tree::Tree;
+use zebu_tree::{NodeView, Tree};
 
 use super::body::Missed;
 use super::caller::Caller;
 use super::own_client::OwnClient;
-use super::{Answer, Console, Refusal, body, nodes};
+use super::{Answer, Console, Refusal, body, nodes, subtrees};
 use crate::state::shared::Shared;
 
 /// Handles `POST`, `PUT` and `DELETE` requests to `node`. The request body is the node's new data, unless `null=true`. All
-/// methods take `path`. `PUT` and `DELETE` also take what is [`Expected`], and `POST` takes `kind`, `access` and `parents`.
+/// methods take `path`. `PUT` and `DELETE` also take what is [`Expected`], and `POST` takes `kind`, `access` and `parents`,
+/// and what was [`Seen`] of the nearest ancestor.
 pub(super) async fn change(shared: &Arc<Shared>, console: &Console, caller: Caller, mut request: Request) -> Answer {
     let path = request.parameter("path").unwrap_or_default().to_owned();
     let change = Change::parse(&request, &path)?;
@@ -65,11 +66,43 @@ fn refusal_of_write(shared: &Shared, path: &str, error: ClientError) -> Refusal 
     }
 }
 
-/// The node that the visitor has seen: the parameter `version`, and optionally `czxid`.
+/// The node and the ACL that the visitor has seen: the optional parameters `czxid` and `aversion`.
+#[derive(Clone, Copy)]
+struct Seen {
+    czxid: Option<Zxid>,
+    aversion: Option<i32>,
+}
+
+impl Seen {
+    fn parse(request: &Request) -> Result<Self, Refusal> {
+        let aversion = request.parameter("aversion").map(str::parse).transpose();
+        Ok(Self {
+            czxid: nodes::zxid(request, "czxid")?,
+            aversion: aversion.map_err(|_| Refusal::bad_parameter("The aversion is not a number."))?,
+        })
+    }
+
+    /// No write can be made to depend on these, so another client can still be faster by a round trip.
+    fn check(self, path: &str, node: &NodeView<'_>) -> Result<(), Refusal> {
+        let stat = node.stat();
+        let deed = if self.czxid.is_some_and(|czxid| czxid != stat.czxid) {
+            "created"
+        } else if self.aversion.is_some_and(|aversion| aversion != stat.aversion) {
+            "set the ACL of"
+        } else {
+            return Ok(());
+        };
+        Err(Refusal::outdated(format!(
+            "Another client has {deed} {path} meanwhile. Nothing was changed."
+        )))
+    }
+}
+
+/// The parameter `version`, and what else the visitor has [`Seen`].
 #[derive(Clone, Copy)]
 pub(super) struct Expected {
     version: i32,
-    czxid: Option<Zxid>,
+    seen: Seen,
 }
 
 impl Expected {
@@ -77,7 +110,7 @@ impl Expected {
         let version = request.parameter("version").and_then(|text| text.parse().ok());
         Ok(Self {
             version: version.ok_or_else(|| Refusal::bad_parameter("The version is missing."))?,
-            czxid: nodes::zxid(request, "czxid")?,
+            seen: Seen::parse(request)?,
         })
     }
 
@@ -86,15 +119,12 @@ impl Expected {
     pub(super) fn version(self, shared: &Shared, path: &str) -> Result<i32, Refusal> {
         let replica = nodes::serving(shared)?;
         let node = replica.tree().node(path).ok_or(ErrorCode::NoNode)?;
-        match self.czxid.is_none_or(|czxid| czxid == node.stat().czxid) {
-            true => Ok(self.version),
-            false => Err(ErrorCode::BadVersion.into()),
-        }
+        self.seen.check(path, &node).map(|()| self.version)
     }
 
     fn delete(self, shared: &Shared, client: &Client, path: &str) -> Result<(), Refusal> {
         let version = self.version(shared, path)?;
-        let deleted = match self.czxid {
+        let deleted = match self.seen.czxid {
             Some(czxid) => subtree::remove_original(client, path, version, czxid),
             None => client.delete(path, version),
         };
@@ -102,6 +132,7 @@ impl Expected {
             ClientError::Refused(ErrorCode::BadArguments) => {
                 Refusal::bad_parameter(format!("The servers need {path}, so nobody can delete it."))
             }
+            ClientError::Refused(ErrorCode::NoAuth) => subtrees::may_not_delete(path::event_parent(path)),
             error => error.into(),
         })
     }
@@ -153,6 +184,8 @@ struct Creation {
     acl: Option<Vec<Acl>>,
     /// Whether missing parents are created too. They get the same ACL, and no data.
     has_parents: bool,
+    /// The ancestor whose ACL the visitor expects to get.
+    ancestor: Seen,
 }
 
 impl Creation {
@@ -175,8 +208,12 @@ impl Creation {
             None | Some("own") => Some(vec![own()]),
             Some(_) => return Err(Refusal::bad_parameter("Unknown access setting.")),
         };
-        let has_parents = nodes::switch(request, "parents")?;
-        Ok(Self { mode, acl, has_parents })
+        Ok(Self {
+            mode,
+            acl,
+            has_parents: nodes::switch(request, "parents")?,
+            ancestor: Seen::parse(request)?,
+        })
     }
 
     fn acl(&self, tree: &Tree, path: &str) -> Result<Vec<Acl>, Refusal> {
@@ -184,8 +221,9 @@ impl Creation {
             return Ok(acl.clone());
         }
         let first = self.missing_parents(tree, path).first().copied().unwrap_or(path);
-        let parent = tree.node(path::event_parent(first)).ok_or(ErrorCode::NoNode)?;
-        Ok(parent.acl().to_vec())
+        let ancestor = path::event_parent(first);
+        let node = tree.node(ancestor).ok_or(ErrorCode::NoNode)?;
+        self.ancestor.check(ancestor, &node).map(|()| node.acl().to_vec())
     }
 
     /// Returns the parents to create, top down.

@@ -31,6 +31,7 @@ const FILES: &[(&str, &str, &str)] = &[
     file!("children.js", SCRIPT),
     file!("clients.js", SCRIPT),
     file!("compare.js", SCRIPT),
+    file!("create.js", SCRIPT),
     file!("delete.js", SCRIPT),
     file!("dialogs.js", SCRIPT),
     file!("diff.js", SCRIPT),

@@ -69,6 +69,7 @@ fn refusals(tree: &Tree, path: &str, caller: &Caller) -> Value {
         "write": why_not(path, Perms::WRITE),
         "create": why_not(path, Perms::CREATE),
         "admin": why_not(path, Perms::ADMIN),
+        "delete": why_not(path::event_parent(path), Perms::DELETE),
     })
 }
 

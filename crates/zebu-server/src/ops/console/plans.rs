@@ -3,12 +3,13 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::iter;
 
 use serde_json::{Value, json};
 use zebu_client::Client;
 use zebu_client::size::size;
 use zebu_client::subtree::import::TOO_DEEP;
-use zebu_client::subtree::{self, Action, Change, Existing, Plan, Subtree, SubtreeError, Way, cautions};
+use zebu_client::subtree::{self, Action, Change, Existing, Node, Plan, Subtree, SubtreeError, Way, cautions};
 use zebu_http::{Request, StatusCode};
 use zebu_proto::{Acl, AclList, Perms, path};
 use zebu_tree::is_too_deep;
@@ -28,7 +29,7 @@ const NODES_NAMED: usize = 50;
 
 /// How to write a subtree. Parameters: `overwrite` to replace the data and ACLs of nodes that differ, `keepAcls` to replace only
 /// their data, `merge` to leave them as they are, and `dryRun`. With `compared`, which a dry run has answered, nothing is written if
-/// a node has changed since then.
+/// that preview has become wrong.
 pub(super) struct Writing {
     pub(super) existing: Existing,
     pub(super) merges: bool,
@@ -64,12 +65,14 @@ impl Writing {
         review: &dyn Fn(&mut Plan) -> Result<(), Refusal>,
     ) -> Answer {
         check(shared, &own.caller, &subtree, Limits::of(shared))?;
+        let top = subtree.ancestors.iter().chain(subtree.nodes.first());
+        check_creates(shared, &own.caller, top)?;
         own.in_session(|client| {
             let root = subtree.nodes[0].path.clone();
-            let compared = fingerprint(shared, &subtree)?;
+            let compared = fingerprint(shared, &subtree, self.existing)?;
             if self.previewed.as_ref().is_some_and(|previewed| *previewed != compared) {
                 let text = "Another client has changed a znode since the preview, so nothing was written.";
-                return Err(Refusal::new(StatusCode::CONFLICT, "BadVersion", text));
+                return Err(Refusal::outdated(text.to_owned()));
             }
             let mut plan = Plan::new(client, subtree, self.existing, &|_| {})?;
             bound(client, &mut plan)?;
@@ -161,15 +164,37 @@ pub(super) fn check(shared: &Shared, caller: &Caller, subtree: &Subtree, limits:
     }
 }
 
-/// Returns a text that changes with the data or the ACL of any node that a plan would compare, on either side.
-fn fingerprint(shared: &Shared, subtree: &Subtree) -> Result<String, Refusal> {
+/// Checks that the present ACLs let the caller create those of `nodes` that are missing below an existing node.
+pub(super) fn check_creates<'a>(
+    shared: &Shared,
+    caller: &Caller,
+    nodes: impl Iterator<Item = &'a Node>,
+) -> Result<(), Refusal> {
+    for node in nodes {
+        let replica = nodes::serving(shared)?;
+        let (tree, parent) = (replica.tree(), path::event_parent(&node.path));
+        if tree.node(&node.path).is_none() && tree.node(parent).is_some() {
+            caller.check_change(tree, parent, Perms::CREATE)?;
+        }
+    }
+    Ok(())
+}
+
+/// Returns a text that changes with the source, with the existence and the ACL of each node of the target and above it, and
+/// with the values that may be overwritten.
+fn fingerprint(shared: &Shared, subtree: &Subtree, existing: Existing) -> Result<String, Refusal> {
     let mut hasher = DefaultHasher::new();
+    let above = iter::once("/").chain(subtree.ancestors.iter().map(|node| node.path.as_str()));
+    let written = subtree
+        .nodes
+        .iter()
+        .map(|node| (node.path.as_str(), existing != Existing::Keep));
+    for (path, may_be_overwritten) in above.map(|path| (path, false)).chain(written) {
+        let stat = nodes::serving(shared)?.tree().node(path).map(|found| found.stat());
+        stat.map(|stat| (stat.czxid.0, stat.aversion, may_be_overwritten.then_some(stat.mzxid.0)))
+            .hash(&mut hasher);
+    }
     for node in &subtree.nodes {
-        let stat = nodes::serving(shared)?
-            .tree()
-            .node(&node.path)
-            .map(|found| found.stat());
-        stat.map(|stat| (stat.mzxid.0, stat.aversion)).hash(&mut hasher);
         (&node.path, &node.data, &node.acl).hash(&mut hasher);
     }
     Ok(format!("{:x}", hasher.finish()))

@@ -93,10 +93,14 @@ pub(super) fn check_delete(tree: &Tree, caller: &Caller, path: &str) -> Result<(
         .is_some_and(|node| node.permits(Perms::DELETE, &caller.ids))
     {
         true => Ok(()),
-        false => Err(Refusal::forbidden(format!(
-            "The ACL of {parent} does not allow you to delete its children."
-        ))),
+        false => Err(may_not_delete(parent)),
     }
+}
+
+pub(super) fn may_not_delete(parent: &str) -> Refusal {
+    Refusal::forbidden(format!(
+        "The ACL of {parent} does not allow you to delete its children."
+    ))
 }
 
 /// Handles `DELETE subtree`. Parameters: `path`, what is [`Expected`] of that node, and `onlyBelow` to keep the node itself.

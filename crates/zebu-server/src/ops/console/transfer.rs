@@ -7,7 +7,7 @@ use zebu_client::Client;
 use zebu_client::subtree::cautions;
 use zebu_client::subtree::{self, Action, Change, Changes, Existing, Plan, Subtree, SubtreeError};
 use zebu_http::{Request, StatusCode};
-use zebu_proto::{Perms, Zxid, path};
+use zebu_proto::Zxid;
 use zebu_tree::{NodeView, Tree};
 
 use super::caller::Caller;
@@ -159,13 +159,7 @@ impl Transfer {
         let (subtree, mut warnings) = (self.read(shared, caller)?, Vec::new());
         plans::check(shared, caller, &subtree, Limits::of(shared))?;
         // A move changes no ACL of the target, so the present ones decide.
-        for node in subtree.ancestors.iter().chain(&subtree.nodes) {
-            let replica = nodes::serving(shared)?;
-            let (tree, parent) = (replica.tree(), path::event_parent(&node.path));
-            if tree.node(&node.path).is_none() && tree.node(parent).is_some() {
-                caller.check_change(tree, parent, Perms::CREATE)?;
-            }
-        }
+        plans::check_creates(shared, caller, subtree.ancestors.iter().chain(&subtree.nodes))?;
         let quotas = format!("/zookeeper/quota{}", self.from);
         if nodes::serving(shared)?
             .tree()

@@ -48,7 +48,9 @@ export class Activity {
 
   fill(servers, ownId) {
     const sum = (kind) => figure(servers.reduce((all, server) => all + (server[kind] ?? 0), 0));
-    setText(this.headline, `${sum("reads")} reads and ${sum("writes")} writes a second in the ensemble`);
+    const counting = servers.filter((server) => typeof server.reads === "number").length;
+    const where = counting === servers.length ? "in the ensemble" : `on ${counting} of ${servers.length} members`;
+    setText(this.headline, `${sum("reads")} reads and ${sum("writes")} writes a second ${where}`);
     const notes = servers.flatMap(({ id, error, notes }) =>
       (notes ?? [error]).map((note) => visible(id === null ? note : `Server ${id}: ${note}`)));
     setText(this.notes, notes.join("\n"));

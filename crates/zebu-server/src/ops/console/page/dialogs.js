@@ -1,10 +1,8 @@
 // @ts-nocheck
-// Questions to the user: the frame for all of them, and the properties of a new node.
+// Questions to the user: the frame for all of them, and the fields that several have.
 
 import { button, element, setAttribute, setText, showProblem } from "./dom.js";
 import { visible } from "./format.js";
-import { childPath } from "./links.js";
-import { change, currentUser, mustBeNamed } from "./server.js";
 
 let names = 0;
 
@@ -47,9 +45,11 @@ export function askInSteps(title, fields, action, review, act) {
     show(await review());
   };
   const step = async () => {
-    if (!shown.hidden) return orNewPreview(act, renew);
-    await renew();
-    return shown.hidden ? act() : undefined;
+    if (shown.hidden) {
+      await renew();
+      if (!shown.hidden) return undefined;
+    }
+    return orNewPreview(act, renew);
   };
   return open(title, [element("div", { class: "fields", oninput: () => show(null) }, fields), shown], submit, step, true);
 }
@@ -81,7 +81,7 @@ function open(title, fields, submit, act, isWide) {
       try {
         result = (await act()) ?? null;
       } catch (error) {
-        showProblem(problem, visible(error.message) + (error.code === "BadVersion" ? " Cancel, and begin again." : ""));
+        showProblem(problem, visible(error.message) + (["BadVersion", "Outdated"].includes(error.code) ? " Cancel, and begin again." : ""));
       }
       setAttribute(form, "inert", false);
       setText(progress, "");
@@ -123,60 +123,6 @@ export const pathField = (properties) =>
   element("input", { class: "path", pattern: "/.*", placeholder: "/path", onchange: trim, autocomplete: "off", autocapitalize: "none", spellcheck: "false", ...properties });
 
 export const option = (box, text) => element("label", { class: "option" }, box, text);
-
-function choice(label, options) {
-  const select = element("select", {}, Object.entries(options).map(([value, text]) => element("option", { value }, text)));
-  return { select, field: labelled(label, select) };
-}
-
-/** Returns the path below the parent for what was typed. A URL is one name, encoded as Java's URLEncoder does it. */
-function namesOf(typed) {
-  const [, above = typed, url] = /^((?:[^/:]*\/)*)([^/:]+:\/\/.*)$/.exec(typed) ?? [];
-  const encoded = url && new URLSearchParams({ url }).toString().slice("url=".length);
-  return { path: [...above.split("/"), encoded].filter(Boolean).join("/"), encoded };
-}
-
-/** Asks for the properties of a new node, and creates it with its missing parents. `inherited` describes the ACL of
- * the nearest parent. Returns the new path, or null. */
-export function askForNode(parent, inherited, proposal = "") {
-  const name = element("input", { required: true, autocomplete: "off", autocapitalize: "none", spellcheck: "false", class: "path", value: proposal });
-  const stored = element("p", { class: "detail path", role: "status" });
-  const path = () => childPath(parent, namesOf(name.value.trim()).path);
-  const showPath = () => {
-    const number = kind.select.value === "sequential" ? ", followed by a number" : "";
-    const url = namesOf(name.value.trim()).encoded ? ". The URL becomes one name, encoded as Dubbo does it." : "";
-    setText(stored, name.value.trim() === "" ? "" : `New path: ${visible(path())}${number}${url}`);
-  };
-  const data = element("textarea", { rows: 5, spellcheck: "false", autocapitalize: "none" });
-  const file = element("input", { type: "file", onchange: () => {
-    data.disabled = file.files.length > 0;
-    name.value ||= file.files[0]?.name ?? "";
-    showPath();
-  } });
-  const kind = choice("Kind", {
-    persistent: "Stays until it is deleted",
-    sequential: "Stays, with a number after its name",
-    container: "Container: deleted after its last child",
-  });
-  const access = choice("Access", {
-    parent: "The same as its parent",
-    open: "Everybody may do everything",
-    ...(currentUser() !== null && { readable: "Everybody may read, I may do everything", own: "Only I may do anything" }),
-  });
-  if (inherited) access.field.append(element("small", {}, inherited));
-  if (mustBeNamed()) access.field.append(element("small", {}, "From this machine, you cannot change a znode again that is open to everybody, or give it children."));
-  for (const field of [name, kind.select]) field.addEventListener("input", showPath);
-  showPath();
-  const create = async () => {
-    const answer = await change("POST", "node", {
-      path: path(), kind: kind.select.value, access: access.select.value, parents: true,
-    }, file.files[0] ?? new TextEncoder().encode(data.value));
-    return answer.path;
-  };
-  const fields = [labelled("Name", name, "With a name such as app/db/url, missing parents are created too, with the same access."), stored, labelled("Data", data),
-    labelled("Or a file with the data", file), kind.field, access.field];
-  return ask(`New znode below ${visible(parent)}`, fields, "Create", create);
-}
 
 /** Returns the choice to read a subtree that other clients keep changing. */
 export function mixedChoice() {

@@ -1,13 +1,14 @@
 // @ts-nocheck
 // Edits the data of one node. Nothing is saved before its difference has been shown.
 
+import { describeAcl } from "./acl.js";
 import { difference, syntaxWarning } from "./compare.js";
 import { ask } from "./dialogs.js";
 import { button, element, setAttribute, setText, showProblem } from "./dom.js";
 import { ENCODINGS, Unwritable } from "./encodings.js";
 import { moment, visible } from "./format.js";
 import { compact, indented, layoutOf } from "./json.js";
-import { change, hasOwnChange, ownChangeCount } from "./server.js";
+import { asSeen, change, hasOwnChange, ownChangeCount } from "./server.js";
 import { breakage } from "./syntax.js";
 import { TextField } from "./textfield.js";
 import { compose, inEncoding, isPlainText, isSame, parse, preferEncoding, traits, typed } from "./value.js";
@@ -139,7 +140,7 @@ export class Editor {
 
   /** Takes note of the node as it is now, or of the error that reading it gives. The typed text stays. */
   observe(node, error) {
-    const mark = (seen) => seen && `${seen.stat.czxid} ${seen.stat.mzxid}`;
+    const mark = (seen) => seen && `${seen.stat.czxid} ${seen.stat.mzxid} ${seen.stat.aversion}`;
     const isOwn = hasOwnChange(this.base.path, this.ownChanges);
     this.ownChanges = ownChangeCount();
     if (mark(node) === mark(this.latest)) return;
@@ -158,9 +159,14 @@ export class Editor {
       return;
     }
     const deed = node.stat.czxid === this.base.stat.czxid ? "changed this znode" : "deleted this znode and created it again";
-    this.conflict.replaceChildren(
+    const ofValue = [
       warn(`${isOwn ? "You have" : "Another client has"} ${deed}, at ${moment(node.stat.mtime)}. Your text is still here, without that change:`),
-      difference(this.like, this.decoded(node.value), "What has changed meanwhile"));
+      difference(this.like, this.decoded(node.value), "What has changed meanwhile"),
+    ];
+    const hasOtherAcl = node.stat.aversion !== this.base.stat.aversion || describeAcl(node.acl) !== describeAcl(this.base.acl);
+    this.conflict.replaceChildren(
+      ...(hasOtherAcl ? [warn(`The ACL was set after you began. The znode now has: ${describeAcl(node.acl)}`)] : []),
+      ...(node.stat.mzxid === this.base.stat.mzxid ? [] : ofValue));
     if (wasReviewing) this.conflict.scrollIntoView({ block: "nearest" });
   }
 
@@ -197,7 +203,7 @@ export class Editor {
         else this.field.focus();
       });
       this.review.replaceChildren(
-        element("h3", {}, isConflict ? "What saving does to the newer value" : "What saving changes"),
+        element("h3", {}, latest.stat.mzxid !== this.base.stat.mzxid ? "What saving does to the newer value" : "What saving changes"),
         ...(warning ? [warning.element] : []),
         difference(present, value, "What saving changes"),
         element("div", { class: "actions" }, save, back));
@@ -212,12 +218,11 @@ export class Editor {
   }
 
   async save(trigger, node, value) {
-    const { path, stat } = node;
     trigger.disabled = true;
     this.field.readOnly = true;
     this.isSaving = true;
     try {
-      await change("PUT", "node", { path, version: stat.version, czxid: stat.czxid }, value.raw);
+      await change("PUT", "node", asSeen(node), value.raw);
       this.end(node);
     } catch (error) {
       // Without an answer, the value may still arrive, and is then not the change of another client.

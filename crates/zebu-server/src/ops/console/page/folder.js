@@ -82,24 +82,6 @@ export async function exportOf(files, root) {
 }
 
 /**
- * Returns a check that fails once an ACL has changed that the znodes of a folder at `root` would inherit.
- * @param {string} root
- * @returns {Promise<() => Promise<void>>}
- */
-export async function checkOfInheritedAcls(root) {
-  const readAcls = async () => {
-    const { top, acl, present } = await surroundings(root);
-    return new Map((present.length > 0 ? present : [{ path: `above ${top}`, acl }]).map((node) => [node.path, JSON.stringify(node.acl)]));
-  };
-  const before = await readAcls();
-  return async () => {
-    const now = await readAcls();
-    const hasChanged = [...before].some(([path, acl]) => (now.get(path) ?? (path.startsWith("/") ? acl : null)) !== acl);
-    if (hasChanged) throw new Error("An ACL at the target has changed since the preview, so nothing was written. Make a new preview.");
-  };
-}
-
-/**
  * Returns the nodes that are `present` at `root`. If there are none, `top` is the first node to create, and `acl` that of its parent.
  * @param {string} root
  * @returns {Promise<{ top: string, acl: Grants, present: Exported[] }>}

@@ -154,6 +154,7 @@ account.addEventListener("click", async () => {
   setText(account, `Log out ${name}`);
   setText(spoken, `Logged in as ${name}`);
   pages.nodes.forget();
+  pages.overview.measure();
   if (page === pages.session) route();
 });
 

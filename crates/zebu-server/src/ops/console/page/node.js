@@ -1,10 +1,10 @@
 // @ts-nocheck
 // One node: its data as text, indented JSON or bytes, its children, history, ACL and Stat.
 
-import { askForAcl, describeAcl, describePermissions, who } from "./acl.js";
+import { askForAcl, describePermissions, who } from "./acl.js";
 import { Children } from "./children.js";
+import { askForNode, nearestAncestor } from "./create.js";
 import { askForClearing, askForDelete } from "./delete.js";
-import { askForNode } from "./dialogs.js";
 import { button, element, setAttribute, setText, showProblem, table, updateRows } from "./dom.js";
 import { Editor } from "./editor.js";
 import { ENCODINGS } from "./encodings.js";
@@ -16,7 +16,7 @@ import { describeClient } from "./session.js";
 import { askForDownload, askForUpload } from "./subtree.js";
 import { flawOf } from "./syntax.js";
 import { askForTransfer } from "./transfer.js";
-import { inEncoding, preferEncoding, SHOWN_BYTES_MAX, traits } from "./value.js";
+import { asChosen, inEncoding, preferEncoding, SHOWN_BYTES_MAX, traits } from "./value.js";
 import { askForComparison, askForValue, downloadValue } from "./values.js";
 import { Versions } from "./versions.js";
 
@@ -213,7 +213,7 @@ export class NodeView {
     const isMovable = exists && !isEphemeral && this.path !== "/";
     const offered = [
       changes && exists && ["Edit data", () => this.edit()],
-      changes && exists && !isEphemeral && ["New child", () => this.go(askForNode(this.path, inherited(permitting(this.node, "create"))))],
+      changes && exists && !isEphemeral && ["New child", () => this.go(askForNode(this.path, permitting(this.node, "create")))],
       changes && this.isMissing && ["Create this znode", () => this.create()],
       changes && isMovable && ["Copy", () => this.go(askForTransfer("copy", this.path))],
       changes && isMovable && ["Move or rename", () => this.go(askForTransfer("move", this.path))],
@@ -252,7 +252,9 @@ export class NodeView {
     const isCut = raw.length < stat.dataLength;
     const json = text === null || !value.isWhole ? null : indented(text);
     const isBinary = text === null && value.isPacked;
-    const encodings = text === null ? Object.keys(ENCODINGS).filter((encoding) => inEncoding(value, encoding)) : [];
+    // Short words in GBK can be valid UTF-8 too.
+    const isOffered = (decoded) => decoded !== null && (decoded.text !== text || decoded.encoding === this.form);
+    const encodings = Object.keys(ENCODINGS).filter((encoding) => isOffered(inEncoding(value, encoding)));
     const possible = [text !== null && "text", json !== null && "json", isBinary && "unpacked", raw.length > 0 && "hex", ...encodings].filter(Boolean);
     const form = possible.includes(this.form) ? this.form : possible[0];
     preferEncoding(form);
@@ -268,7 +270,8 @@ export class NodeView {
     }
     const shown = { text: () => visibleData(text), json: () => visibleData(json), unpacked: () => hexDump(value.content), hex: () => hexDump(raw) };
     setText(this.data, shown[form]?.() ?? inEncoding(value, form).text);
-    const flaw = text !== null && value.isWhole ? flawOf(text, value.encoding) : null;
+    const decoded = asChosen(value);
+    const flaw = decoded.text !== null && value.isWhole ? flawOf(decoded.text, decoded.encoding) : null;
     this.dataBox.replaceChildren(this.data, ...(flaw ? [element("p", { class: "warning" }, visibleData(flaw.text))] : []));
     if (isCut) this.dataBox.append(this.more(raw.length, stat.dataLength));
   }
@@ -289,6 +292,7 @@ export class NodeView {
   choose(form) {
     this.form = form;
     this.fillData();
+    this.versions.compare();
     this.forms.querySelector("[aria-pressed=true]").focus();
   }
 
@@ -307,7 +311,7 @@ export class NodeView {
     if (path !== this.path || this.node === null) return;
     const { value, stat } = permitting(this.node, "write");
     if (value.raw.length < stat.dataLength) throw new Error(`Only data that is shown in full can be edited. This znode has ${bytes(stat.dataLength)}.`);
-    const encoding = value.text === null && inEncoding(value, this.form) ? this.form : "";
+    const encoding = inEncoding(value, this.form) ? this.form : "";
     this.editors.set(path, new Editor(this.node, (replaced) => this.endEdit(path, replaced), encoding));
     this.arrange(null);
     this.editor.focus();
@@ -350,12 +354,7 @@ export class NodeView {
   /** Asks for the missing node, unless its nearest ancestor rules it out. An ancestor that cannot be read may still take children. */
   async create() {
     const { path } = this;
-    let found = { code: "NoNode" };
-    for (let above = path; found.code === "NoNode" && above !== "/";) {
-      above = parentPath(above);
-      found = await read("node", { path: above, bytes: 0 }).catch((error) => error);
-    }
-    await this.go(askForNode("/", found.refusals && inherited(permitting(found, "create")), path.slice(1)));
+    await this.go(askForNode("/", permitting(await nearestAncestor(path), "create"), path.slice(1)));
   }
 
   cleared() {
@@ -365,7 +364,7 @@ export class NodeView {
 
   async remove() {
     const { path } = this;
-    if (!(await askForDelete(path, this.node.stat, (node) => this.versions.remember({ ...node, isDeleted: true })))) return;
+    if (!(await askForDelete(path, permitting(this.node, "delete").stat, (node) => this.versions.remember({ ...node, isDeleted: true })))) return;
     this.title.focus();
     this.changed(parentPath(path));
   }
@@ -373,11 +372,9 @@ export class NodeView {
 
 /** Returns the node. Throws the reason if the server would refuse this kind of change, so that nobody types in vain. */
 function permitting(node, kind) {
-  if (node.refusals[kind]) throw new Error(node.refusals[kind]);
+  if (node.refusals?.[kind]) throw new Error(node.refusals[kind]);
   return node;
 }
-
-const inherited = ({ path, acl }) => `${visible(path)} has: ${describeAcl(acl)}`;
 
 function unpackedSize({ raw, isCut, isDamaged }, isInputCut) {
   if (isCut || isInputCut) return `the first ${bytes(raw.length)} unpacked`;

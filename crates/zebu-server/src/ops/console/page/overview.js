@@ -143,7 +143,8 @@ export function summary(status) {
   const { server, members } = status;
   const answering = members.filter((member) => member.isServing).length;
   const unasked = members.filter((member) => !member.isServing && !member.problem && member.note).length;
-  const all = `${answering} of ${counted(members.length, "member serves", "members serve")}${unasked > 0 ? `, and ${unasked} cannot be asked` : ""}`;
+  const serving = `${answering} of ${counted(members.length, "member serves", "members serve")}${unasked > 0 ? `, and ${unasked} cannot be asked` : ""}`;
+  const all = members.some((member) => member.role === null) ? "The other members are being asked" : serving;
   if (server.role === "standalone") {
     return { headline: "This server runs alone", detail: "It is not part of an ensemble: it serves as long as it runs." };
   }

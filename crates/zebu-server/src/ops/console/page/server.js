@@ -72,6 +72,9 @@ export function download(name, parameters) {
   return request("GET", name, parameters, { decode: (answer) => answer.blob() });
 }
 
+/** Returns the parameters that keep a new value from reaching another node, a newer value or another ACL than those of `node`. */
+export const asSeen = ({ path, stat: { version, czxid, aversion } }) => ({ path, version, czxid, aversion });
+
 export async function change(method, name, parameters, body) {
   if (name === "node") checkValueSize(body?.size ?? body?.byteLength ?? 0);
   changesUnderWay += 1;

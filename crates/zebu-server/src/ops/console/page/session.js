@@ -75,7 +75,7 @@ export class Session {
 
   async askForEnd() {
     const { id } = this;
-    const text = `Its ${counted(this.total, "ephemeral znode is", "ephemeral znodes are")} deleted, so its client loses its locks and registrations. The client is told that its session has expired, and most clients then open a new one.`;
+    const text = `All its ephemeral znodes are deleted, so its client loses its locks and registrations. It had ${number(this.total)} when you opened this question, and those that it creates from now on go too. The client is told that its session has expired, and most clients then open a new one.`;
     const answer = await ask(`End session ${visible(id)}?`, [element("p", {}, text)], "End it", () => change("DELETE", "session", { id }), { style: "danger" });
     if (answer === null || id !== this.id) return;
     setText(this.ending, `The session is ending. That can take its timeout of ${duration(answer.timeoutMs)}, so that its client knows before others get its locks.`);

@@ -3,7 +3,7 @@
 
 import { ask, askInSteps, labelled, mixedChoice, option, pathField } from "./dialogs.js";
 import { element, saveFile } from "./dom.js";
-import { archiveOf, checkOfInheritedAcls, exportOf, folderLimits, OWN_VALUE } from "./folder.js";
+import { archiveOf, exportOf, folderLimits, OWN_VALUE } from "./folder.js";
 import { bytes, counted, visible } from "./format.js";
 import { childPath, nameOf } from "./links.js";
 import { describePlan } from "./preview.js";
@@ -48,11 +48,9 @@ export async function askForUpload(shown) {
   const root = () => target.value || childPath(shown, folder.files[0].webkitRelativePath.split("/")[0]);
   let content = null;
   let compared = null;
-  let checkAcls = null;
   const send = (more) => change("POST", "subtree", { ...(target.value && !hasFolder() && { path: target.value }), overwrite: overwrite.checked, keepAcls: keepAcls.checked, ...more }, content);
   const review = async () => {
     if (!hasFolder() && file.files[0].size > subtreeLimits().bytes) throw new Error(`The file has ${bytes(file.files[0].size)}, and the console takes up to ${stated()}. Use “import” in zebu shell.`);
-    checkAcls = hasFolder() ? await checkOfInheritedAcls(root()) : null;
     // What is imported is what the preview was made from, even if the file changes.
     content = await (hasFolder() ? await exportOf([...folder.files], root()) : file.files[0]).arrayBuffer();
     const preview = await send({ dryRun: true });
@@ -66,11 +64,7 @@ export async function askForUpload(shown) {
     option(overwrite, "Overwrite znodes that differ"),
     option(keepAcls, "Leave the ACLs of existing znodes alone"),
   ];
-  const write = async () => {
-    await checkAcls?.();
-    return send(overwrite.checked ? { compared } : { merge: true });
-  };
-  const done = await askInSteps("Upload a subtree", fields, "Preview", review, write);
+  const done = await askInSteps("Upload a subtree", fields, "Preview", review, () => send({ compared, merge: !overwrite.checked }));
   if (done === null) return null;
   await ask(`The ${hasFolder() ? "folder" : "file"} is imported`, describePlan(done, "after", REMARK), "Close", async () => true, { isWide: true });
   return hasFolder() ? root() : done.path;

@@ -45,8 +45,11 @@ export function preferEncoding(encoding) {
   preferred = encoding;
 }
 
-/** Returns a value that is not Unicode in the encoding that the visitor has chosen, if it fits. */
-export const readable = (value) => (value.text === null && inEncoding(value, preferred)) || value;
+/** Returns a value of the shown node in the encoding that the visitor has chosen, if it fits. */
+export const asChosen = (value) => inEncoding(value, preferred) ?? value;
+
+/** The same for a value from anywhere, which stays Unicode if it can be that. */
+export const readable = (value) => (value.text === null ? asChosen(value) : value);
 
 /** Names what the text does not show about a value. */
 export function traits(value) {

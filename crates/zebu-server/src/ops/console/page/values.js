@@ -5,8 +5,8 @@ import { askInSteps, labelled, pathField } from "./dialogs.js";
 import { element, saveFile } from "./dom.js";
 import { bytes, visible } from "./format.js";
 import { nameOf } from "./links.js";
-import { change, checkValueSize, download, readNode } from "./server.js";
-import { isSame, parse, SHOWN_BYTES_MAX } from "./value.js";
+import { asSeen, change, checkValueSize, download, readNode } from "./server.js";
+import { asChosen, isSame, parse, SHOWN_BYTES_MAX } from "./value.js";
 
 /** @typedef {Awaited<ReturnType<typeof readNode>>} Node */
 
@@ -33,17 +33,17 @@ export function askForValue(path) {
     const [node, value] = await Promise.all([readNode(path, SHOWN_BYTES_MAX), parse(raw.subarray(0, SHOWN_BYTES_MAX), raw.length > SHOWN_BYTES_MAX)]);
     if (!node.value.isCut && isSame(node.value.raw, raw)) throw new Error("The znode has this value already, so there is nothing to save.");
     shown = { node, raw };
-    const warning = value.isCut ? null : syntaxWarning(node.value, value);
+    const warning = value.isCut ? null : syntaxWarning(asChosen(node.value), value);
     const sizes = element("p", {}, `The file's ${bytes(raw.length)} replace the value's ${bytes(node.stat.dataLength)}. The ACL stays.`);
     return {
-      content: [sizes, ...(warning ? [warning.element] : []), difference(node.value, value, "What saving changes")],
+      content: [sizes, ...(warning ? [warning.element] : []), difference(asChosen(node.value), value, "What saving changes")],
       action: warning ? "Save anyway" : "Save",
       style: warning ? "danger" : "main",
     };
   };
   const write = async () => {
     const { node, raw } = shown;
-    await change("PUT", "node", { path, version: node.stat.version, czxid: node.stat.czxid }, raw);
+    await change("PUT", "node", asSeen(node), raw);
     return node;
   };
   return askInSteps(`Upload the value of ${visible(path)}`, [labelled("File", file, "Its bytes become the value as they are.")], "Preview", review, write);
@@ -60,7 +60,7 @@ export async function askForComparison(path) {
   const review = async () => {
     const [one, another] = await Promise.all([read(path), read(other.value)]);
     const title = visible(`From ${one.path} (−) to ${another.path} (+)`);
-    return { content: [element("h3", { class: "path" }, title), difference(one.value, another.value, title)], action: "Close", style: "main" };
+    return { content: [element("h3", { class: "path" }, title), difference(asChosen(one.value), another.value, title)], action: "Close", style: "main" };
   };
   await askInSteps(`Compare ${visible(path)}`, [labelled("With the value of", other)], "Compare", review, async () => true);
 }

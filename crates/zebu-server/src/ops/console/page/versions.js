@@ -8,8 +8,8 @@ import { button, element, setAttribute, setText, table } from "./dom.js";
 import { bytes, counted, moment, shellWord, visible, visibleData } from "./format.js";
 import { sessionLink } from "./links.js";
 import { askForRevival } from "./revive.js";
-import { change, mayChange, otherMemberNames, read, readNode } from "./server.js";
-import { comparable, fromBase64, isSame, parse, SHOWN_BYTES_MAX, traits } from "./value.js";
+import { asSeen, change, mayChange, otherMemberNames, read, readNode } from "./server.js";
+import { asChosen, comparable, fromBase64, isSame, parse, SHOWN_BYTES_MAX, traits } from "./value.js";
 
 const COLUMNS = [{ title: "From" }, { title: "To" }, { title: "Change", class: "change" }, { title: "Time" }, { title: "Zxid and session", class: "wide" }, { title: "Go back" }];
 const REPLACED_MAX = 50;
@@ -64,7 +64,7 @@ export class Versions {
     const isNewer = this.isOpen && node?.stat.mzxid !== this.node?.stat.mzxid;
     if (!isNewer) return;
     setText(this.show, "Show newer changes");
-    this.table.body.querySelector(".badge")?.replaceChildren("replaced since");
+    this.table.body.querySelector(".badge")?.replaceChildren(node ? "replaced since" : "gone since");
   }
 
   async load() {
@@ -158,8 +158,12 @@ export class Versions {
     setAttribute(this.list, "hidden", false);
   }
 
-  async choose(side, entry) {
+  choose(side, entry) {
     this.chosen[side] = entry;
+    return this.compare();
+  }
+
+  async compare() {
     const { from, to } = this.chosen;
     if (!from || !to) return;
     const values = await Promise.all([from, to].map(valueOf));
@@ -188,7 +192,7 @@ export class Versions {
     const { path } = this;
     try {
       const [node, value] = await Promise.all([readNode(path, SHOWN_BYTES_MAX), valueOf(entry)]);
-      const { stat, value: present } = node;
+      const [{ stat }, present] = [node, asChosen(node.value)];
       if (isSame(present.raw, value.raw)) {
         await ask("Nothing to restore", [element("p", {}, "The znode has this value now.")], "Close", async () => true);
         return;
@@ -203,11 +207,7 @@ export class Versions {
         syntaxWarning(present, value)?.element ?? null,
         difference(present, value, "What restoring changes"),
       ];
-      const write = async () => {
-        const now = await read("node", { path, bytes: 0 });
-        if (!hasSameAcl(stat, now.stat)) throw new Error("The znode has got another ACL, or was replaced. Nothing was changed. Cancel, and begin again.");
-        return change("PUT", "node", { path, version: stat.version, czxid: stat.czxid, null: entry.data === null }, value.raw);
-      };
+      const write = () => change("PUT", "node", { ...asSeen(node), null: entry.data === null }, value.raw);
       if (!(await ask(`Restore version ${entry.version}?`, question, "Restore", write, { isWide: true }))) return;
       this.remember(node);
       // The list is read again, and the button that had the focus goes with it.
@@ -227,7 +227,7 @@ function whereMoreIs() {
 }
 
 const hasSameAcl = (stat, other) => stat.czxid === other?.czxid && stat.aversion === other.aversion;
-const valueOf = (entry) => parse(fromBase64(entry.data));
+const valueOf = async (entry) => asChosen(await parse(fromBase64(entry.data)));
 
 async function view(entry) {
   const value = await valueOf(entry);

@@ -145,7 +145,7 @@ fn node_that_was_created_again_is_not_taken_for_the_one_that_was_seen() {
         (Method::DELETE, "subtree"),
     ] {
         let (_, answer) = trial.call(ALICE, method, &format!("{name}?{expected}"), OPEN);
-        assert_eq!(answer["code"], "BadVersion", "{name}");
+        assert_eq!(answer["code"], "Outdated", "{name}");
     }
 }
 
