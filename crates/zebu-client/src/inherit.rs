@@ -12,7 +12,7 @@ use zebu_proto::{Acl, AclList, ErrorCode, Owner, Perms, path};
 use zebu_tree::access::{DIGEST, IP, SASL, SASL_SUPER, SUPER, X509, address_matches};
 
 use crate::acl::{self, is_masked};
-use crate::{Client, ClientError, txn};
+use crate::{Client, ClientError, QuotaTops, txn};
 
 /// What a client needs in order to create the children of a znode, and to find them again.
 pub const OF_PARENT: Perms = Perms::CREATE.union(Perms::READ);
@@ -110,7 +110,9 @@ impl<'a> NewZnode<'a> {
     /// Uses transactions, because separate requests in flight would continue below a parent that another client has
     /// just created with a stricter ACL.
     fn create_parents(&self, mut missing: &[&str], acl: &[Acl], created: &mut usize) -> Result<(), ClientError> {
-        let (list, mut count_max) = (AclList::new(acl.to_vec()), usize::MAX);
+        // A transaction would pass a hard quota as a whole.
+        let has_quota = missing.len() > 1 && QuotaTops::read(self.client).may_cover(self.path);
+        let (list, mut count_max) = (AclList::new(acl.to_vec()), if has_quota { 1 } else { usize::MAX });
         while !missing.is_empty() {
             let sizes = missing.iter().take(count_max).map(|path| txn::bytes(path, None, acl));
             let count = txn::fitting(sizes, txn::BYTES_MAX);

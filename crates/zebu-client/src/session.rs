@@ -544,7 +544,9 @@ impl Session {
                 return Loss::Silent(silence);
             }
             if now.duration_since(pinged) >= ping_interval {
-                self.ping();
+                if let Err(error) = self.ping() {
+                    return Loss::io("the connection", error);
+                }
                 pinged = now;
             }
             let wait = (silence_max - silence).min(ping_interval.saturating_sub(now.duration_since(pinged)));
@@ -569,17 +571,16 @@ impl Session {
         }
     }
 
-    fn ping(&self) {
+    fn ping(&self) -> std::io::Result<()> {
         // If another thread is writing a request, no ping is needed: the request keeps the session alive too.
         if let Some(mut writer) = self.writer.try_lock()
             && let Some(stream) = writer.as_mut()
         {
             let mut frame = Vec::new();
             Request::Ping.encode_frame(Xid::PING, &mut frame);
-            if stream.send(&frame).is_err() {
-                stream.close();
-            }
+            stream.send(&frame)?;
         }
+        Ok(())
     }
 
     /// Handles one frame from the server.
@@ -628,7 +629,10 @@ impl Session {
 
     fn receive_answer(&self, header: ReplyHeader, body: &[u8]) -> Result<(), Loss> {
         let mut state = self.state.lock();
-        let pending = match state.pending.pop_front() {
+        // With `enableEagerACLCheck`, a Java follower refuses a write before it answers the earlier requests.
+        let is_early = |pending: &Pending| pending.xid == header.xid;
+        let at = (header.err == ErrorCode::NoAuth.code()).then(|| state.pending.iter().position(is_early));
+        let pending = match state.pending.remove(at.flatten().unwrap_or(0)) {
             Some(pending) if pending.xid == header.xid => pending,
             other => {
                 let expected = other

@@ -165,8 +165,13 @@ pub(crate) fn despite(
 
 /// Starts a server for tests that make many writes.
 pub(crate) fn start_without_fsync() -> (Serving, Terminal) {
+    start_with(superuser::SETTING)
+}
+
+/// Starts a server without fsync, and with one more setting.
+pub(crate) fn start_with(setting: &str) -> (Serving, Terminal) {
     let mut command = serve();
-    command.args(["-D", "forceSync=no", "-D", superuser::SETTING]);
+    command.args(["-D", "forceSync=no", "-D", setting]);
     let server = Serving::start(command);
     let terminal = Terminal::new(server.address());
     (server, terminal)

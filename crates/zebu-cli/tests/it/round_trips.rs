@@ -77,6 +77,7 @@ fn put_needs_no_more_round_trips_for_more_parents() {
             &[GET_ACL],
             &above,
             &[CREATE],
+            &[CHILDREN],
             &[MULTI],
             &[CREATE],
             &[CLOSE],
@@ -89,7 +90,15 @@ fn put_needs_no_more_round_trips_for_more_parents() {
 #[test]
 fn put_inherits_from_a_parent_that_another_client_creates_meanwhile() {
     let (server, terminal) = start();
-    let flights = [&[SYNC][..], &[SET_DATA], &[GET_ACL], &[GET_ACL; 2], &[CREATE], &[MULTI]];
+    let flights = [
+        &[SYNC][..],
+        &[SET_DATA],
+        &[GET_ACL],
+        &[GET_ACL; 2],
+        &[CREATE],
+        &[CHILDREN],
+        &[MULTI],
+    ];
     expect_flights(&server, "put /a/b/c/d v", &flights, |number| {
         if flights[number] == [MULTI] {
             terminal.ok("zebu shell create /a '' ip:127.0.0.1:cdrwa");

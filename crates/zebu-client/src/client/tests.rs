@@ -186,6 +186,30 @@ fn error_of_answer(answer: impl FnOnce(&mut Peer, Xid) + Send + 'static) -> Clie
 }
 
 #[test]
+fn refusal_of_a_java_follower_may_overtake_earlier_answers() {
+    let server = FakeServer::start(vec![Box::new(|mut peer| {
+        peer.welcome(5000);
+        let [first, second] = [(); 2].map(|()| peer.read_request().0);
+        peer.reply(second, 1, ErrorCode::NoAuth.code(), b"");
+        peer.reply(first, 2, 0, b"");
+    })]);
+    let (client, _events) = server.client(5000);
+    let mut pipeline = Pipeline::new(&client);
+    for path in ["/open", "/protected"] {
+        pipeline.push(
+            (),
+            &Request::Delete {
+                path: path.into(),
+                version: -1,
+            },
+        );
+    }
+    let codes = [(); 2].map(|()| pipeline.pop().unwrap().1.map(drop).map_err(|error| error.code()));
+    assert_eq!(codes, [Ok(()), Err(Some(ErrorCode::NoAuth))]);
+    server.thread.join().unwrap();
+}
+
+#[test]
 fn invalid_answers_end_the_connection_or_fail_the_request() {
     let error = error_of_answer(|peer, _| peer.write(b"\x7f\xff\xff\xff"));
     assert!(

@@ -9,8 +9,9 @@ use zebu_proto::ErrorCode;
 
 use crate::error::ClientError;
 
-/// While untaken replies have more bytes, further ones stay in the socket. The caller may be blocked by its output.
-const HELD_BYTES_MAX: usize = 2 << 20;
+/// While untaken replies have more bytes, further ones stay in the socket. The caller may be blocked by its output. A
+/// pipeline reaches this only if it has misjudged its replies, because a session that does not read is slow to notice a loss.
+const HELD_BYTES_MAX: usize = 10 << 20;
 /// Smaller replies are bounded well enough by their number.
 const COUNTED_BYTES_MIN: usize = 1 << 10;
 

@@ -39,10 +39,14 @@ pub fn remove(
     check: &mut dyn FnMut(&str) -> Result<(), SubtreeError>,
     deleted: &mut u64,
 ) -> Result<(), SubtreeError> {
-    let (mut attempts, mut created, mut scope) = (0, None, scope.into());
+    let (mut attempts, mut scope) = (0, scope.into());
+    let mut lessons = Lessons {
+        created: None,
+        bytes_max: txn::BYTES_MAX,
+    };
     loop {
         attempts += 1;
-        match remove_once(client, root, &mut scope, version, check, &mut created, deleted) {
+        match remove_once(client, root, &mut scope, version, check, &mut lessons, deleted) {
             Err(SubtreeError::Read(_, ClientError::Refused(ErrorCode::NoNode))) if attempts > 1 => return Ok(()),
             Err(SubtreeError::Write(path, error))
                 if attempts < ATTEMPTS_MAX
@@ -96,14 +100,21 @@ pub fn remove_at_once(client: &Client, root: &str, version: i32, nodes_max: u32)
     }
 }
 
-/// `created` is the `czxid` of the root at the first attempt. A root with another one is not the tree to delete.
+/// What the attempts of a delete pass on.
+struct Lessons {
+    /// The `czxid` of the root at the first attempt. A root with another one is not the tree to delete.
+    created: Option<Zxid>,
+    /// The size of a transaction. Above `jute.maxbuffer`, zebu refuses a request, and Java closes the connection.
+    bytes_max: usize,
+}
+
 fn remove_once(
     client: &Client,
     root: &str,
     scope: &mut Scope,
     version: i32,
     check: &mut dyn FnMut(&str) -> Result<(), SubtreeError>,
-    created: &mut Option<Zxid>,
+    Lessons { created, bytes_max }: &mut Lessons,
     deleted: &mut u64,
 ) -> Result<(), SubtreeError> {
     let mut rest = VecDeque::new();
@@ -132,7 +143,7 @@ fn remove_once(
     let mut count_max = usize::MAX;
     while !rest.is_empty() {
         let sizes = rest.iter().take(count_max).map(|(path, _)| txn::bytes(path, None, &[]));
-        let count = txn::fitting(sizes, txn::BYTES_MAX);
+        let count = txn::fitting(sizes, *bytes_max);
         let (path, znodes) = (root.into(), &rest.make_contiguous()[..count]);
         let (last, last_created) = &znodes[count - 1];
         let send = |ops: Vec<MultiOp<'_>>| commit(client, ops, last, Some(*last_created));
@@ -147,7 +158,11 @@ fn remove_once(
                 rest.remove(at - 1);
                 count_max = count.div_ceil(2);
             }
+            Err((None, ClientError::Refused(ErrorCode::BadArguments))) if count > 1 => *bytes_max /= 4,
             Err((at, error)) => {
+                if error.is_in_doubt() {
+                    *bytes_max /= 4;
+                }
                 let path = at.and_then(|at| rest.get(at.checked_sub(1)?));
                 return Err(SubtreeError::Write(
                     path.map_or(root, |(path, _)| path).to_owned(),

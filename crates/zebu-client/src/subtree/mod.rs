@@ -231,6 +231,9 @@ fn advice(error: &ClientError) -> &'static str {
             " (the server does not know a scheme or an id of the ACL; on older servers, protected znodes may need a login)"
         }
         ClientError::Refused(ErrorCode::BadVersion) => " (another client has changed the znode or its ACL)",
+        ClientError::Refused(ErrorCode::QuotaExceeded) => {
+            " (a hard quota is used up; listquota in zebu shell shows it)"
+        }
         ClientError::Refused(ErrorCode::Unimplemented) => " (TTL znodes need extendedTypesEnabled=true)",
         ClientError::Refused(ErrorCode::NotReadOnly) => " (the server lacks a quorum, disk space or memory)",
         ClientError::ConnectionLost(_) | ClientError::Refused(ErrorCode::BadArguments) => {

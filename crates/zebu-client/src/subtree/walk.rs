@@ -1,6 +1,5 @@
 //! Visits the nodes of a subtree.
 
-use std::cell::Cell;
 use std::iter;
 
 use zebu_proto::client::{Request, kind, response};
@@ -60,6 +59,8 @@ pub struct Walk<'a> {
     stack: Vec<Slot>,
     /// The nodes that lack only their data. That is read last, when its size is known.
     without_data: Pipeline<Entry>,
+    /// For each depth, a moving average of [`Entry::bytes`].
+    usual_bytes: Vec<usize>,
 }
 
 enum Slot {
@@ -83,6 +84,7 @@ impl<'a> Walk<'a> {
             reads,
             stack,
             without_data: Pipeline::repeating(client),
+            usual_bytes: Vec::new(),
         }
     }
 
@@ -141,6 +143,10 @@ impl<'a> Walk<'a> {
                 Err(error) => return Err(SubtreeError::Read(path, error)),
             };
             self.reads.kind &= depth > 0 || entry.kind.is_some();
+            match self.usual_bytes.get_mut(depth) {
+                Some(usual) => *usual = (7 * *usual + entry.bytes()) / 8,
+                None => self.usual_bytes.push(entry.bytes()),
+            }
             self.expand(entry, Place { path, depth, is_last }, &mut slots);
         }
         self.stack.extend(slots.into_iter().rev());
@@ -149,19 +155,26 @@ impl<'a> Walk<'a> {
 
     /// Reads the unread nodes from the last slot backwards, until enough is held. The entries lack their places.
     fn read(&self, slots: &[Slot]) -> Result<Vec<Result<Box<Entry>, ClientError>>, ClientError> {
-        let paths = slots.iter().rev().filter_map(|slot| match slot {
-            Slot::Unread(place) => Some(place.path.as_str()),
+        let places = slots.iter().rev().filter_map(|slot| match slot {
+            Slot::Unread(place) => Some(place),
             Slot::Read(_) => None,
         });
-        let held_bytes = Cell::new(0);
-        let wanted = paths.take_while(|_| held_bytes.get() < AHEAD_BYTES_MAX);
-        let mut answers = (self.client).answers(wanted.flat_map(|path| requests(path, self.reads)));
-        let mut entries = Vec::new();
-        while let Some(children) = answers.next().transpose()? {
+        let mut expected_bytes = 0;
+        let wanted = places.take_while(|place| {
+            let has_room = expected_bytes < AHEAD_BYTES_MAX;
+            expected_bytes += self.usual_bytes.get(place.depth).unwrap_or(&0);
+            has_room
+        });
+        let mut answers = (self.client).answers(wanted.flat_map(|place| requests(&place.path, self.reads)));
+        let (mut entries, mut held_bytes) = (Vec::new(), 0);
+        // If the lists are longer than expected, the rest is asked for again later.
+        while held_bytes < 2 * AHEAD_BYTES_MAX
+            && let Some(children) = answers.next().transpose()?
+        {
             let mut next = |is_requested: bool| is_requested.then(|| answers.next()).flatten().transpose();
             let others = [next(self.reads.acl)?, next(self.reads.kind)?];
             let entry = decode(children, others);
-            held_bytes.update(|bytes| bytes + entry.as_ref().map_or(0, |entry| entry.bytes()));
+            held_bytes += entry.as_ref().map_or(0, |entry| entry.bytes());
             entries.push(entry);
         }
         Ok(entries)

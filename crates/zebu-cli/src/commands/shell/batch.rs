@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::io::{self, BufRead, BufReader, Cursor, Read, Write};
+use std::io::{self, BufRead, BufReader, Cursor, Read};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use super::error::ShellError;
 use super::run::Flow;
 use super::script::Script;
 use super::sink::{Format, Sink};
-use super::{events, output, zk_cli};
+use super::{events, notices, output, zk_cli};
 use crate::common::locale;
 use crate::common::size::size;
 
@@ -169,8 +169,7 @@ fn announce(format: Format) -> Announce {
         if matches!(event, zebu_client::Event::State(_)) {
             return;
         }
-        // Ignore write errors. If the output stream is closed, the next command will report that.
-        let _ = writeln!(io::stdout(), "{}", events::shown(event, chroot, format));
+        notices::print(events::shown(event, chroot, format));
     })
 }
 

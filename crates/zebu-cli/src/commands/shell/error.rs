@@ -126,6 +126,11 @@ pub(crate) enum ShellError {
     /// A signal has arrived, and the command has stopped where it could.
     #[error("interrupted")]
     Interrupted,
+    /// More than one write of a script has got no answer, and the later lines may rely on them.
+    #[error(
+        "lines {0} to {1} may or may not have taken effect, because their answers were lost, so the script has stopped there"
+    )]
+    InDoubt(usize, usize),
     /// The session's thread cannot be started.
     #[error("cannot start a session: {0}")]
     Session(io::Error),
@@ -392,6 +397,7 @@ impl ShellError {
             | Self::Input(_)
             | Self::Script(_)
             | Self::Interrupted
+            | Self::InDoubt(..)
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -421,6 +427,7 @@ impl ShellError {
             | Self::Input(_)
             | Self::Script(_)
             | Self::Interrupted
+            | Self::InDoubt(..)
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -456,6 +463,7 @@ impl ShellError {
             | Self::Input(_)
             | Self::Script(_)
             | Self::Interrupted
+            | Self::InDoubt(..)
             | Self::Session(_)
             | Self::Output(_) => None,
         }
@@ -573,9 +581,8 @@ fn hint_for_code(code: ErrorCode, target: &Target) -> Option<String> {
             "the request may exceed the server's jute.maxbuffer; nothing was changed".into()
         }
         ErrorCode::NoWatcher => "watches belong to the session that set them".into(),
-        ErrorCode::Unimplemented => {
-            "the server does not support this: a ttl needs extendedTypesEnabled=true, reconfig an ensemble, some commands a newer release".into()
-        }
+        ErrorCode::Unimplemented if matches!(target, Target::Create(_)) => "a ttl needs extendedTypesEnabled=true on the server".into(),
+        ErrorCode::Unimplemented => "the server does not support this: reconfig needs an ensemble, and some commands a newer release".into(),
         ErrorCode::AuthFailed if let Target::Login(hint) = target => (*hint).into(),
         ErrorCode::AuthFailed => LOG_HAS_CAUSE.into(),
         ErrorCode::ReconfigDisabled => "reconfigEnabled=true in the servers' configuration allows it".into(),

@@ -2,7 +2,7 @@
 
 use std::io::Write;
 use std::sync::Arc;
-use std::sync::mpsc::sync_channel;
+use std::sync::mpsc::channel;
 
 use jiff::tz::TimeZone;
 use zebu_client::{Event, Servers, SessionState};
@@ -12,10 +12,6 @@ use super::error::ShellError;
 use super::events;
 use super::sink::{Format, Sink};
 use super::words::Word;
-
-/// Capacity of the queue of events waiting to be printed. While the queue is full, the session's thread blocks and
-/// stops reading from the server.
-const EVENTS_MAX: usize = 1024;
 
 /// Runs the command, and then prints events until the session is closed.
 ///
@@ -28,7 +24,8 @@ pub(super) fn run(
     format: Format,
     out: &mut dyn Write,
 ) -> Result<(), ShellError> {
-    let (sender, events) = sync_channel(EVENTS_MAX);
+    // With a limit, a reader that pauses would block the session's thread, and the session would expire.
+    let (sender, events) = channel();
     let announce = Arc::new(move |event: &Event, chroot: &crate::common::path::Chroot| {
         let text = events::shown(event, chroot, format);
         // Ignore errors: sending fails only if the loop that prints the events has already ended with an error.

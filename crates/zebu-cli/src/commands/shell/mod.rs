@@ -22,6 +22,7 @@ mod import;
 mod interactive;
 mod json;
 mod keeper;
+mod notices;
 mod outcome;
 mod prune;
 mod quota;
@@ -281,7 +282,7 @@ fn one_command(
 /// Returns standard output. A terminal gets the locale's encoding, and no control characters. A pipe gets the exact bytes,
 /// except from zkCli, which converts them too.
 fn output(format: Format) -> Box<dyn Write> {
-    let out = BufWriter::new(io::stdout());
+    let out = BufWriter::new(notices::AfterEvents);
     match (io::stdout().is_terminal(), format) {
         (true, _) => Box::new(ForTerminal(Encoded(out))),
         (false, Format::ZkCli) => Box::new(Encoded(out)),
@@ -308,6 +309,7 @@ pub(crate) fn command_line(words: &[OsString]) -> Option<String> {
 
 /// Prints an error to standard error. If printing fails, only the exit code reports the error.
 fn report(error: &ShellError, format: Format) {
+    notices::wait();
     if format == Format::Json {
         return crate::common::json::print_error(&json::error_value(error)["error"]);
     }

@@ -117,8 +117,7 @@ pub(super) fn announce() -> Announce {
             Event::Watch { .. } | Event::Removed(..) => true,
         };
         if was_lost {
-            // Ignore write errors. If the output stream is closed, the next command will report that.
-            let _ = writeln!(io::stdout(), "{}", events::shown(event, chroot, Format::ZkCli));
+            super::notices::print(events::shown(event, chroot, Format::ZkCli));
         }
     })
 }
@@ -133,6 +132,7 @@ pub(super) fn leave(context: &mut Context, format: Format) {
         Format::ZkCli => context.show_events(false),
         Format::Text | Format::Json => context.close(),
     }
+    super::notices::wait();
 }
 
 /// Returns the exit code for a failed command.

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use zebu_testkit::client::{Acl, Op, Session};
 
 use super::relay::{self, Fault, Strike};
-use crate::interference::start_without_fsync;
+use crate::interference::{start_with, start_without_fsync};
 use crate::serving::Serving;
 use crate::terminal::Terminal;
 
@@ -141,8 +141,11 @@ fn script_names_each_write_that_has_or_may_have_taken_effect() {
             .iter()
             .map(|path| terminal.run(&format!("zebu get {path}")).stdout);
         let (mut created, mut doubts) = (String::new(), 0);
+        let has_stopped = run
+            .errors
+            .contains(&format!("lines {} to {PLACES} may or may not", at + 1));
         for ((line, path), value) in (1..).zip(&paths).zip(values) {
-            match run.errors.contains(&format!("line {line} may or may not")) {
+            match has_stopped && line > at || run.errors.contains(&format!("line {line} may or may not")) {
                 true => doubts += 1,
                 false if value == b"own" => writeln!(created, "Created {path}").unwrap(),
                 false => assert!(
@@ -163,6 +166,23 @@ fn script_names_each_write_that_has_or_may_have_taken_effect() {
                 0
             }
         );
+    });
+}
+
+#[test]
+fn script_goes_on_after_one_write_in_doubt_but_not_after_several() {
+    let (server, terminal) = start_without_fsync();
+    at_each_place(&server, &terminal, |root, at, run| {
+        session(&server).create(root, b"");
+        terminal.write(
+            "script",
+            format!("set {root} v\n").repeat(6) + &format!("deleteall {root}\n"),
+        );
+        let run = run("zebu shell <script", Op::create(&format!("{root}-other"), ""));
+        if matches!(run.fault, Fault::Loss { .. }) {
+            let is_kept = terminal.run(&format!("zebu get {root}")).status.success();
+            assert_eq!((is_kept, run.is_success), (at < PLACES - 1, false));
+        }
     });
 }
 
@@ -247,7 +267,7 @@ fn script_shows_its_results_before_it_waits_for_the_rest_of_a_line() {
 fn script_whose_output_fails_changes_nothing_further() {
     let (_server, terminal) = start_without_fsync();
     terminal.ok("zebu put /a only");
-    for first in ["get /a", "create /b"] {
+    for first in ["get /a", "create /b", "create /a\ncreate /c"] {
         terminal.write("script", format!("{first}\ndelete /a\n"));
         terminal.says("zebu shell <script >/dev/full", 1, "cannot write the output");
         assert_eq!(terminal.ok("zebu get /a"), "only");
@@ -304,12 +324,13 @@ fn rounds(server: &Serving, terminal: &Terminal, line: &str) -> (Output, Vec<Vec
 fn write_waits_where_the_one_before_it_decides_its_result() {
     const WRITES: [i32; 4] = [1, 2, 5, 7];
     let (server, terminal) = start_without_fsync();
-    terminal.ok("zebu put /a/b 1 && zebu put /quota/b 1 && zebu shell setquota -N 9 /quota");
+    terminal.ok("zebu put /gone 1 && zebu put /a/b 1 && zebu put /quota/b 1 && zebu shell setquota -N 9 /quota");
     let long = format!("set /a 1\nset /a {0}\nset /a {0}\nset /a {0}", "v".repeat(2000));
     for (script, together) in [
         ("set /a 1\nset /a/b 1\nsetAcl /a world:anyone:cdrwa", &[3][..]),
         ("setAcl /a world:anyone:cdrwa\nset /a 1", &[1, 1]),
         ("setAcl /a world:anyone:cdrwa\ndelete /a/b", &[1, 1]),
+        ("delete /gone\ncreate /gone", &[1, 1]),
         ("set /quota 1\nset /quota/b 1", &[1, 1]),
         (&long, &[1, 1, 2]),
     ] {
@@ -366,4 +387,71 @@ fn reply_above_the_limit_fails_only_its_own_command() {
     terminal.ok("head -c 9000 /dev/zero | zebu put /large && zebu put /small 1");
     terminal.write("script", "get /large\nget /small\nget /small\n");
     assert_eq!(terminal.run("zebu shell --max-frame 2000 <script").stdout, b"1\n1\n");
+}
+
+#[test]
+fn put_stops_at_a_hard_quota() {
+    let (_server, terminal) = start_with("enforceQuota=true");
+    terminal.ok("zebu put /quota 1 && zebu shell setquota -N 3 /quota");
+    assert!(!terminal.run("zebu put /quota/a/b/c/d/e/f 1").status.success());
+    assert_eq!(terminal.ok("zebu ls -r /quota | wc -l").trim(), "2");
+}
+
+#[test]
+fn subtree_is_deleted_in_smaller_transactions_if_the_server_needs_that() {
+    let (server, terminal) = start_with("jute.maxbuffer=4096");
+    let mut session = session(&server);
+    session.create("/a", b"");
+    for number in 0..200 {
+        session.create(&format!("/a/{number}"), b"");
+    }
+    terminal.ok("zebu rm -r /a");
+    assert!(!terminal.run("zebu get /a").status.success());
+}
+
+#[test]
+fn session_goes_on_while_nobody_reads_its_events() {
+    let (server, terminal) = start_without_fsync();
+    let (mut session, watched) = (session(&server), format!("/{}", "w".repeat(1000)));
+    session.create(&watched, b"");
+    let mut command = terminal.command("zebu shell");
+    let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    let (mut input, mut output) = (
+        shell.stdin.take().unwrap(),
+        BufReader::new(shell.stdout.take().unwrap()),
+    );
+    writeln!(input, "addWatch {watched}\ncreate /ready").unwrap();
+    output.read_line(&mut String::new()).unwrap();
+    // These events do not fit into a pipe. The second of the commands below needs the reply to the first.
+    for _ in 0..200 {
+        session.must(&Op::set(&watched, "", -1)).unwrap();
+    }
+    writeln!(input, "set /ready first\nset /ready second").unwrap();
+    assert!((0..2000).any(|_| terminal.ok("zebu get /ready") == "second"));
+    drop(input);
+    assert_eq!(
+        output
+            .lines()
+            .map(Result::unwrap)
+            .filter(|line| line.contains(&watched))
+            .count(),
+        200
+    );
+    assert!(shell.wait().unwrap().success());
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "Linux: needs `ulimit -d`")]
+fn walk_holds_few_of_the_lists_that_it_has_asked_for() {
+    let (server, terminal) = start_without_fsync();
+    let mut session = session(&server);
+    for folder in 0..200 {
+        let children = (0..1000).map(|number| format!("/{folder}/{number}"));
+        let paths = std::iter::once(format!("/{folder}")).chain(children);
+        session
+            .must(&Op::Multi(paths.map(|path| Op::create(path, "")).collect()))
+            .unwrap();
+    }
+    let lines = terminal.ok("(ulimit -d 40000; zebu ls -r /) | wc -l");
+    assert!(lines.trim().parse::<u32>().unwrap() > 200_000);
 }
