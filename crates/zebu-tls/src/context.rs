@@ -8,6 +8,7 @@ use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, RwLock};
@@ -77,6 +78,8 @@ pub struct TlsContext {
     /// Sizes, timestamps and inodes that the key and certificate files had when they were last read. Recorded even if
     /// the files were invalid.
     files: Mutex<Vec<Option<FileState>>>,
+    /// Refused files are tried again every minute, because a certificate can become valid, or the previous one expire.
+    has_refused_files: AtomicBool,
 }
 
 /// TLS configurations built from one version of the key and certificate files.
@@ -105,7 +108,7 @@ impl TlsContext {
     pub fn new(settings: TlsSettings, purpose: Use) -> Result<Self, TlsError> {
         let points = (settings.crl && settings.crl_file.is_none()).then(Arc::default);
         let files = states(&settings);
-        let configs = Configs::load(&settings, purpose, points.as_ref())?;
+        let configs = Configs::load(&settings, purpose, points.as_ref(), None)?;
         let context = Self {
             own_hosts: Vec::new(),
             settings,
@@ -114,6 +117,7 @@ impl TlsContext {
             configs: RwLock::new(Arc::new(configs)),
             files: Mutex::new(files),
             misnamed: Mutex::default(),
+            has_refused_files: AtomicBool::new(false),
         };
         context.report_lifetime();
         context.report_roles();
@@ -248,11 +252,21 @@ impl TlsContext {
     }
 
     fn unfit_keys_in(&self, configs: &Configs) -> Vec<UnfitKey> {
-        // The members of an ensemble usually have the same `clientAuth`.
-        let is_needed = |role: &&Role| **role == Role::Server || self.settings.client_auth != ClientAuth::None;
-        let roles = self.purpose.roles().iter().filter(is_needed);
-        let unfit = roles.filter_map(|&role| UnfitKey::find(configs.keys.get(role)?, role, &configs.trust));
-        unfit.collect()
+        Vec::from_iter(
+            self.needed_roles()
+                .filter_map(|role| self.unfit(&configs.keys, role, &configs.trust)),
+        )
+    }
+
+    /// The members of an ensemble usually have the same `clientAuth`, and the same trust stores.
+    fn needed_roles(&self) -> impl Iterator<Item = Role> {
+        let is_needed = |role: &Role| *role == Role::Server || self.settings.client_auth != ClientAuth::None;
+        self.purpose.roles().iter().copied().filter(is_needed)
+    }
+
+    fn unfit(&self, keys: &ByRole<Keys>, role: Role, trust: &ByRole<Trust>) -> Option<UnfitKey> {
+        let (keys, of_members) = (keys.get(role)?, trust.get(role).filter(|_| self.purpose == Use::Both));
+        UnfitKey::by_usage(keys, role, trust).or_else(|| UnfitKey::by_trust(keys, role, of_members?))
     }
 
     /// Performs the TLS handshake with a server. `names` lists the server's host names and addresses; if the settings
@@ -369,6 +383,9 @@ impl TlsContext {
                     () = points.due() => {}
                 },
             }
+            if self.has_refused_files.load(Ordering::Relaxed) {
+                self.files.lock().clear();
+            }
             self.current();
             if reported.elapsed() >= REPORT {
                 reported = Instant::now();
@@ -404,42 +421,63 @@ impl TlsContext {
         }
     }
 
+    /// Trust stores and lists of revoked certificates take effect even if the keys stay.
     fn replace(&self) {
-        let loaded = Configs::load(&self.settings, self.purpose, self.points.as_ref());
-        match loaded.and_then(|configs| self.check_successor(configs)) {
+        let present = self.configs.read().clone();
+        let load = |kept| Configs::load(&self.settings, self.purpose, self.points.as_ref(), kept);
+        let renewed = load(None).and_then(|configs| self.check_successor(&present.keys, configs));
+        self.has_refused_files.store(renewed.is_err(), Ordering::Relaxed);
+        match renewed {
             Ok(configs) => {
                 *self.configs.write() = Arc::new(configs);
                 tracing::info!("reloaded the key and trusted certificates because their files changed");
                 self.report_lifetime();
-                self.report_roles();
             }
-            Err(error) => {
-                tracing::error!(%error, "the key store or trust store files have changed and cannot be used; new connections use the previous ones");
-            }
+            Err(error) => match load(Some(&present.keys)) {
+                Ok(configs) => {
+                    *self.configs.write() = Arc::new(configs);
+                    tracing::error!(%error, "the keys in the files cannot be used; new connections use the previous ones, until a restart");
+                }
+                Err(error) => {
+                    tracing::error!(%error, "the trust store files have changed and cannot be used; new connections use the previous ones");
+                }
+            },
         }
+        self.report_roles();
     }
 
-    /// Refuses keys that cannot play a role which the present keys can.
-    fn check_successor(&self, successor: Configs) -> Result<Configs, TlsError> {
-        let known = self.unfit_keys_in(&self.configs.read().clone());
-        let mut unfit = self.unfit_keys_in(&successor).into_iter();
-        match unfit.find(|unfit| known.iter().all(|known| known.role != unfit.role)) {
-            Some(unfit) => Err(TlsError::Unusable(format!(
-                "{unfit}; replace the file again before a restart"
-            ))),
-            None => Ok(successor),
-        }
+    /// Refuses keys that cannot play a role which the `present` keys still can.
+    fn check_successor(&self, present: &ByRole<Keys>, successor: Configs) -> Result<Configs, TlsError> {
+        let unfit = |keys: &ByRole<Keys>, role| {
+            self.unfit(keys, role, &successor.trust)
+                .or_else(|| UnfitKey::by_date(keys.get(role)?, role))
+        };
+        let found = self
+            .needed_roles()
+            .find_map(|role| unfit(&successor.keys, role).filter(|_| unfit(present, role).is_none()));
+        found.map_or(Ok(successor), |unfit| Err(TlsError::Unusable(unfit.to_string())))
     }
 }
 
 impl Configs {
-    fn load(settings: &TlsSettings, purpose: Use, points: Option<&Arc<Points>>) -> Result<Self, TlsError> {
+    /// Reads all files, except for the key stores if the keys are `kept`.
+    fn load(
+        settings: &TlsSettings,
+        purpose: Use,
+        points: Option<&Arc<Points>>,
+        kept: Option<&ByRole<Keys>>,
+    ) -> Result<Self, TlsError> {
         let offer = Offer::new(settings)?;
         let client_key_store = settings.client_key_store.as_ref().filter(|_| purpose != Use::Accept);
         let server_trust_store = settings.server_trust_store.as_ref().filter(|_| purpose != Use::Connect);
         let read = |file: &StoreFile| read_keys(file).map(|materials| (file.path.clone(), materials));
-        let common = settings.key_store.as_ref().map(read).transpose()?;
-        let for_connecting = client_key_store.map(read).transpose()?;
+        let common = settings
+            .key_store
+            .as_ref()
+            .filter(|_| kept.is_none())
+            .map(read)
+            .transpose()?;
+        let for_connecting = client_key_store.filter(|_| kept.is_none()).map(read).transpose()?;
         let revocation = match (&settings.crl_file, points) {
             (Some(path), _) => Some(Revocation::File(List::read(path)?)),
             (None, Some(points)) => {
@@ -467,9 +505,15 @@ impl Configs {
         };
         let as_server = common.map(|store| load_keys(store, Role::Server)).transpose()?;
         let as_client = for_connecting.map(|store| load_keys(store, Role::Client)).transpose()?;
-        let keys = ByRole {
-            client: as_client.or(as_server.clone()),
-            server: as_server,
+        let keys = match kept {
+            Some(kept) => ByRole {
+                client: kept.client.clone(),
+                server: kept.server.clone(),
+            },
+            None => ByRole {
+                client: as_client.or(as_server.clone()),
+                server: as_server,
+            },
         };
         let accept = match purpose {
             Use::Connect => None,
@@ -536,15 +580,7 @@ impl TlsContext {
     fn report_roles(&self) {
         let configs = self.configs.read().clone();
         for unfit in self.unfit_keys_in(&configs) {
-            tracing::warn!(error = %unfit, "peers that verify this certificate refuse it; issue it for this purpose");
-        }
-        // Whoever adds a second key store easily forgets that its authority needs to be trusted too.
-        let is_apart = self.purpose == Use::Both && self.settings.client_key_store.is_some();
-        if let (Some(keys), Some(trust)) = (&configs.keys.client, &configs.trust.client)
-            && is_apart
-            && !keys.are_known_by(&trust.hints)
-        {
-            tracing::warn!(store = %keys.path.display(), "members with these settings refuse this server when it connects, because they do not trust the authority of its certificate; add the authority to ssl.quorum.server.trustStore.location");
+            tracing::warn!(error = %unfit, "peers refuse this server's certificate; issue another one, or add its authority to the trust store for that role");
         }
     }
 }

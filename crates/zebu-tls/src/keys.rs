@@ -69,11 +69,6 @@ impl Keys {
         self.in_use(role).all(|key| key.is_for(host))
     }
 
-    /// Returns whether the chain of some key names one of the `trusted` certificates.
-    pub(crate) fn are_known_by(&self, trusted: &[DistinguishedName]) -> bool {
-        self.keys.iter().any(|key| key.is_known_by(trusted))
-    }
-
     /// Returns the chain of each key, with its own certificate first.
     pub(crate) fn chains(&self) -> impl Iterator<Item = &[CertificateDer<'static>]> {
         self.keys.iter().map(|key| &key.certified.cert[..])

@@ -112,6 +112,18 @@ pub(crate) fn refused(cause: impl std::error::Error + Send + Sync + 'static) -> 
     Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(cause))))
 }
 
+/// Returns whether a certificate was refused only for lack of a current list of revoked ones.
+pub(crate) fn lacks_list(error: &Error) -> bool {
+    let Error::InvalidCertificate(CertificateError::Other(cause)) = error else {
+        return false;
+    };
+    use webpki::Error::{CrlExpired, UnknownRevocationStatus};
+    matches!(
+        cause.0.downcast_ref(),
+        Some(Untrusted::Chain(CrlExpired { .. } | UnknownRevocationStatus))
+    )
+}
+
 /// A property of a chain that Java may accept, but zebu does not.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Rarity {

@@ -5,18 +5,19 @@
 //!
 //! Source: `X509Util.createSSLContextAndOptionsFromConfig` of 3.10.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::SystemTime;
+use std::{fmt, io};
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::keys::Keys;
+use crate::refusal::lacks_list;
 use crate::trust::{Role, Trust};
-use crate::{path_rules, plain_form};
+use crate::{TlsError, path_rules, plain_form};
 
 /// One value for the certificates of servers, and one for those of clients.
-#[derive(Clone)]
 pub(crate) struct ByRole<T> {
     pub(crate) server: Option<Arc<T>>,
     pub(crate) client: Option<Arc<T>>,
@@ -31,30 +32,70 @@ impl<T> ByRole<T> {
     }
 }
 
-/// A key store in which no certificate was issued for a role that the store must play.
+/// A key store in which no certificate can play a role that the store must play.
 #[derive(Debug)]
 pub struct UnfitKey {
     store: PathBuf,
-    pub(crate) role: Role,
+    role: Role,
     flaw: String,
-    is_from_trusted_issuer: bool,
+    lacks_only_the_usage: bool,
 }
 
 impl UnfitKey {
-    /// Returns why `keys` cannot play `role` before a peer with the trust stores `trust`.
-    pub(crate) fn find(keys: &Keys, role: Role, trust: &ByRole<Trust>) -> Option<Self> {
-        let chains = || keys.chains().filter_map(<[_]>::split_first);
+    /// Returns why no certificate of `keys` has the usages for `role`, unless `trust` holds it itself.
+    pub(crate) fn by_usage(keys: &Keys, role: Role, trust: &ByRole<Trust>) -> Option<Self> {
         let is_pinned = |own| trust.get(role).is_some_and(|trust| trust.contains(own));
-        let flaws = chains().map(|(own, _)| flaw(own, role).filter(|_| !is_pinned(own)));
-        let flaw = flaws.collect::<Option<Vec<_>>>()?.into_iter().next()?;
+        let unfit = Self::find(keys, role, |own, _| flaw(own, role).filter(|_| !is_pinned(own)))?;
         let stores = [&trust.server, &trust.client].into_iter().flatten();
-        let mut pairs = stores.flat_map(|trust| chains().map(move |chain| (trust, chain)));
+        let mut pairs = stores.flat_map(|trust| {
+            keys.chains()
+                .filter_map(<[_]>::split_first)
+                .map(move |chain| (trust, chain))
+        });
+        let lacks_only_the_usage =
+            pairs.any(|(trust, (own, issuers))| trust.check(own, issuers, role.opposite(), UnixTime::now()).is_ok());
+        Some(Self {
+            lacks_only_the_usage,
+            ..unfit
+        })
+    }
+
+    /// Returns why a peer with the trust store `trust` refuses all certificates of `keys`.
+    pub(crate) fn by_trust(keys: &Keys, role: Role, trust: &Trust) -> Option<Self> {
+        Self::find(keys, role, |own, issuers| {
+            // A list of revoked certificates may not have been downloaded yet.
+            let error = trust
+                .check(own, issuers, role, UnixTime::now())
+                .err()
+                .filter(|error| !lacks_list(error))?;
+            let cause = TlsError::Handshake(io::Error::other(error));
+            Some(format!("members with the same trust store refuse it: {cause}"))
+        })
+    }
+
+    /// Returns whether the certificates of `keys` have expired, or are not valid yet.
+    pub(crate) fn by_date(keys: &Keys, role: Role) -> Option<Self> {
+        let is_valid = keys.validity(role)?.includes(SystemTime::now());
+        Self::find(keys, role, |_, _| {
+            (!is_valid).then(|| "the certificate is not valid now".to_owned())
+        })
+    }
+
+    /// `flaw` gets a certificate and its issuers.
+    fn find<'a>(
+        keys: &'a Keys,
+        role: Role,
+        flaw: impl Fn(&'a CertificateDer<'static>, &[CertificateDer<'static>]) -> Option<String>,
+    ) -> Option<Self> {
+        let flaws = keys
+            .chains()
+            .filter_map(<[_]>::split_first)
+            .map(|(own, issuers)| flaw(own, issuers));
         Some(Self {
             store: keys.path.clone(),
             role,
-            flaw,
-            is_from_trusted_issuer: pairs
-                .any(|(trust, (own, issuers))| trust.check(own, issuers, role.opposite(), UnixTime::now()).is_ok()),
+            flaw: flaws.collect::<Option<Vec<_>>>()?.into_iter().next()?,
+            lacks_only_the_usage: false,
         })
     }
 
@@ -62,7 +103,7 @@ impl UnfitKey {
     /// that is uncertain: each of their stores may hold the certificate itself.
     #[must_use]
     pub fn is_refused_as_client(&self) -> bool {
-        self.role == Role::Client && self.is_from_trusted_issuer
+        self.role == Role::Client && self.lacks_only_the_usage
     }
 }
 

@@ -139,6 +139,42 @@ fn key_that_cannot_play_its_role_is_named() {
 }
 
 #[tokio::test]
+async fn renewal_that_the_members_would_refuse_keeps_the_key_but_not_the_trust_store() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let (files, renewed) = (authority.issue("127.0.0.1"), other.issue("127.0.0.1"));
+    let member = tls(&files, true, false);
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap();
+    let log = CapturedLog::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    std::fs::write(&files.key_store, read(&renewed.key_store)).unwrap();
+    assert_eq!(pass_message(&member, &member).await.unwrap(), MESSAGE);
+    assert!(log.take().contains("members with the same trust store refuse it"));
+
+    // The next renewal is of no use either, and must not keep another authority out.
+    authority.issue_for_serving("127.0.0.1");
+    let both = read(&authority.trusted()) + &read(&other.trusted());
+    std::fs::write(other.trusted(), &both).unwrap();
+    let newcomer = tls(&renewed, true, false);
+    pass_message(&newcomer, &member).await.unwrap_err();
+    std::fs::write(authority.trusted(), &both).unwrap();
+    assert_eq!(pass_message(&newcomer, &member).await.unwrap(), MESSAGE);
+    assert_eq!(pass_message(&member, &newcomer).await.unwrap(), MESSAGE);
+}
+
+#[test]
+fn key_that_its_own_trust_store_refuses_is_named_at_the_start() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let files = Issued {
+        trust_store: other.trusted(),
+        ..authority.issue("127.0.0.1")
+    };
+    let log = CapturedLog::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    tls(&files, true, false);
+    assert!(log.take().contains("members with the same trust store refuse it"));
+}
+
+#[tokio::test]
 async fn renewal_does_not_replace_a_key_with_one_that_cannot_play_its_role() {
     let authority = Authority::new();
     let member = tls(&authority.issue("127.0.0.1"), true, false);
