@@ -38,6 +38,9 @@ pub enum SaslError {
     /// The peer asked for a mechanism that the JAAS section does not configure.
     #[error("{0} is not configured in the JAAS section")]
     NotConfigured(&'static str),
+    /// The peer asked for DIGEST-MD5, which FIPS 140 does not allow.
+    #[error("fips-mode=true forbids DIGEST-MD5; let the client use SCRAM-SHA-256, or set fips-mode=false")]
+    Fips,
     /// The operating system failed to provide random bytes.
     #[error("no random numbers from the operating system")]
     NoRandom,

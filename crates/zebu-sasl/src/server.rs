@@ -256,8 +256,11 @@ impl ServerExchange {
                 Ok(Step::Challenge(challenge))
             }
             State::Start => {
-                if users.is_none() || !self.login.has_digest_md5 {
+                if users.is_none() {
                     return Err(SaslError::NotConfigured("DIGEST-MD5"));
+                }
+                if !self.login.has_digest_md5 {
+                    return Err(SaslError::Fips);
                 }
                 let nonce = random::nonce()?;
                 let challenge = digest_md5::challenge(*service, &nonce);

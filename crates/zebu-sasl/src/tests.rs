@@ -139,7 +139,7 @@ fn clients_can_use_scram_even_if_digest_md5_is_disabled() {
         let scram = client.clone().with_mechanism(Mechanism::ScramSha256);
         assert_eq!(run(&scram, server.exchange()).as_deref(), Ok(user));
         let error = run(&client, server.exchange()).unwrap_err();
-        assert_eq!(error, SaslError::NotConfigured("DIGEST-MD5"));
+        assert_eq!(error, SaslError::Fips);
     }
 }
 

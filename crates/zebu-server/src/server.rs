@@ -373,6 +373,7 @@ pub fn check_files(config: &Config) -> Result<(), StartError> {
     client_port::tls(config)?;
     Users::read(config)?;
     crate::ops::metrics::check_files(config)?;
+    crate::ops::admin::check_files(config);
     match config.is_distributed() {
         true => zebu_link::protection::check_files(config).map_err(StartError::of_links),
         false => Ok(()),

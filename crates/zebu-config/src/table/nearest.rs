@@ -6,7 +6,15 @@ const NAME_CHARS_MAX: usize = 80;
 
 /// Words in the names of settings that exist once for clients and once for members. Such names differ in little else, and
 /// a hint at the wrong one could let every client join the ensemble. They are therefore only corrected for a slip.
-const TWO_SIDED: [&str; 5] = ["ssl", "tls", "sasl", "quorum", "unification"];
+const TWO_SIDED: [&str; 7] = [
+    "ssl",
+    "tls",
+    "sasl",
+    "quorum",
+    "unification",
+    "peerport",
+    "electionport",
+];
 /// Maximum edit distance of a slip. The word `quorum` or `client` is further than this from any other.
 const SLIP_MAX: usize = 2;
 
@@ -72,7 +80,13 @@ mod tests {
                 assert_eq!(hint(&format!("ssl.{word}.{rest}")), None, "{word} {rest}");
             }
         }
-        for name in ["ssl.quorum.authProvider", "ssl.portUnification", "secureQuorumPort"] {
+        for name in [
+            "ssl.quorum.authProvider",
+            "ssl.portUnification",
+            "secureQuorumPort",
+            "securePeerPort",
+            "electionPortAddress",
+        ] {
             assert_eq!(hint(name), None, "{name}");
         }
         for (name, expected) in [

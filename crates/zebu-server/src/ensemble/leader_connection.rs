@@ -161,7 +161,7 @@ impl Task {
         let (sid, dialled) = match connected {
             Ok(connected) => connected,
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, error, "the leader cannot be reached on its quorum port; if it runs, check that no firewall blocks that port");
+                tracing::warn!(target: LOG_TARGET, error, "the leader cannot be reached on its quorum port; if it runs and does not answer at all, check that no firewall blocks that port");
                 // Delay reporting the failure, so that connection attempts are not repeated too quickly. Usually no
                 // delay is needed, because the failed attempt itself took long enough.
                 let _ = tokio::time::timeout_at(soonest, closed.changed()).await;

@@ -309,7 +309,13 @@ impl ProtectionOptions {
                 crl_file: None,
                 ..
             } => Err(ProtectionError::Revocation),
-            settings => Ok(Some(TlsContext::new(settings, Use::Connect)?)),
+            settings => {
+                let context = TlsContext::new(settings, Use::Connect)?;
+                for unfit in context.unfit_keys() {
+                    crate::common::json::note(format!("warning: {unfit}"));
+                }
+                Ok(Some(context))
+            }
         }
     }
 

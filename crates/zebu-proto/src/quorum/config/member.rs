@@ -90,7 +90,8 @@ impl Member {
         let mut addresses = Vec::new();
         let mut role = None;
         for server in servers.split('|') {
-            let (address, its_role) = MemberAddress::parse(server).ok_or_else(syntax)?;
+            let (address, its_role) =
+                MemberAddress::parse(server).ok_or_else(|| known_mistake(server).unwrap_or(SYNTAX))?;
             if address.quorum_port == address.election_port {
                 return Err("two different ports".to_owned());
             }
@@ -172,6 +173,28 @@ impl fmt::Display for MemberAddress {
             self.quorum_port,
             self.election_port
         )
+    }
+}
+
+/// Returns what is allowed instead of a usual mistake in `host:quorumPort:electionPort`.
+fn known_mistake(text: &str) -> Option<&'static str> {
+    let is_number = |part: &&str| part.parse::<u64>().is_ok();
+    match Vec::from_iter(text.trim().split(':'))[..] {
+        [first, ref rest @ ..] if !first.starts_with('[') && (text.contains("::") || rest.len() > 7) => {
+            Some("an IPv6 address only in brackets, as in [2001:db8::1]:2888:3888")
+        }
+        [_, only] if is_number(&only) => {
+            Some("two ports after the host, quorumPort and electionPort, as in zk1:2888:3888")
+        }
+        [_, ref rest @ ..]
+            if rest
+                .iter()
+                .filter(|part| is_number(part))
+                .any(|part| port(part).is_none()) =>
+        {
+            Some("ports up to 65535")
+        }
+        _ => None,
     }
 }
 
@@ -278,6 +301,13 @@ mod tests {
             "zk1:1:2:observer|zk2:3:4:participant",
         ] {
             assert!(Member::parse(text).is_err(), "{text}");
+        }
+        for (text, allowed) in [
+            ("zk1:2888", "two ports"),
+            ("zk1:2888:73531", "up to 65535"),
+            ("fd00::1:2888:3888", "in brackets"),
+        ] {
+            assert!(Member::parse(text).unwrap_err().contains(allowed), "{text}");
         }
     }
 

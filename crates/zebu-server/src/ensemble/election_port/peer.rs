@@ -420,7 +420,7 @@ impl PeerTask {
         if is_missing && !self.is_stranger() {
             self.away_since = None;
             let for_s = MISSING_AFTER.as_secs();
-            tracing::warn!(target: LOG_TARGET, sid = %self.sid, for_s, error, "a member is missing: there is no connection to its election port; if it runs, check that no firewall blocks that port");
+            tracing::warn!(target: LOG_TARGET, sid = %self.sid, for_s, error, "a member is missing: there is no connection to its election port; if it runs and does not answer at all, check that no firewall blocks that port");
         }
     }
 

@@ -19,8 +19,8 @@ const FORWARDED_FOR: header::HeaderName = header::HeaderName::from_static("x-for
 pub(super) enum Refusal {
     /// The request has no `Authorization` header.
     Missing,
-    /// The scheme is unknown, or the credentials are not valid.
-    Invalid,
+    /// The login is refused. The reason goes to the log, because the reply is that of Java.
+    Invalid(&'static str),
 }
 
 /// Returns whether a request contains a user name and password, without verifying them. Such a request needs no check
@@ -38,28 +38,41 @@ pub(super) fn has_password(headers: &HeaderMap) -> bool {
 /// Source: `Commands.handleAuthentication`.
 pub(super) async fn identities(shared: &Shared, request: &Request) -> Result<Vec<Id>, Refusal> {
     let field = request.headers.get(header::AUTHORIZATION).ok_or(Refusal::Missing)?;
-    let text = str::from_utf8(field.as_bytes()).map_err(|_| Refusal::Invalid)?;
+    let text = str::from_utf8(field.as_bytes()).map_err(|_| Refusal::Invalid("the login is not UTF-8"))?;
     let (scheme, data) = match text.split_once(' ') {
         // Java refuses a blank, which the password of a known user may have.
-        Some((_, data)) if data.contains(' ') && !shared.config.auth.checks_passwords => return Err(Refusal::Invalid),
+        Some((_, data)) if data.contains(' ') && !shared.config.auth.checks_passwords => {
+            return Err(Refusal::Invalid("the login has a blank"));
+        }
         Some((scheme, data)) => (scheme, Some(data)),
         None => (text, None),
     };
     if scheme == access::X509 {
-        let certificate = request.certificates.first().ok_or(Refusal::Invalid)?;
+        let certificate = request.certificates.first().ok_or(Refusal::Invalid(
+            "x509 needs a client certificate (admin.needClientAuth)",
+        ))?;
         let ids = gate::identify_operator(shared, certificate, request.peer.ip()).await;
-        return ids.ok_or(Refusal::Invalid);
+        return ids.ok_or(Refusal::Invalid(
+            "the settings for clients do not accept the certificate",
+        ));
     }
     if let (access::DIGEST, Some(login)) = (scheme, data) {
-        return logins::log_in(shared, login.as_bytes(), request.peer).map_err(|_| Refusal::Invalid);
+        return logins::log_in(shared, login.as_bytes(), request.peer).map_err(|failed| {
+            Refusal::Invalid(match failed {
+                logins::Failed::Disabled => "the scheme digest is turned off",
+                logins::Failed::WrongPassword => "the password is wrong",
+            })
+        });
     }
     let address = match address(shared, request) {
         Some(address) => Host(address).to_string(),
         // A caller whom the proxy cannot name must not get the proxy's own permissions.
-        None if scheme == access::IP => return Err(Refusal::Invalid),
+        None if scheme == access::IP => return Err(Refusal::Invalid("X-Forwarded-For does not end with an address")),
         None => String::new(),
     };
-    auth::authenticate(&shared.clients.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid)
+    auth::authenticate(&shared.clients.auth, scheme, data.map(str::as_bytes), &address).ok_or(Refusal::Invalid(
+        "the header Authorization is none of `digest USER:PASSWORD`, `ip` and `x509`",
+    ))
 }
 
 /// Returns the caller's address, or `None` if a trusted proxy has reported something that is not an address.

@@ -100,6 +100,9 @@ impl AdminPort {
         }
         let text = |error: std::io::Error| error.to_string();
         let protection = protection(admin, &config.ensemble.tls.settings)?;
+        if let Protection::Tls(context) | Protection::TlsOrPlainText(context) = &protection {
+            context.fetch_lists();
+        }
         let listen = listen_at(&admin.address, admin.port).map_err(text)?;
         let listener = bind(listen, None).map_err(|error| error.to_string())?;
         let address = listener.local_addr().map_err(text)?;
@@ -163,6 +166,15 @@ fn file_text(config: &Config) -> Option<String> {
     zebu_config::redacted_file(path)
 }
 
+/// Logs what opening the admin port would find in its key files. A server starts without that port.
+pub(crate) fn check_files(config: &Config) {
+    if config.admin.enabled
+        && let Err(error) = protection(&config.admin, &config.ensemble.tls.settings)
+    {
+        tracing::warn!(target: LOG_TARGET, error, "the admin port cannot be opened");
+    }
+}
+
 /// Determines whether the admin port accepts plain text, TLS or both. TLS uses the server-to-server keys and
 /// certificates.
 fn protection(admin: &zebu_config::Admin, settings: &TlsSettings) -> Result<Protection, String> {
@@ -179,7 +191,6 @@ fn protection(admin: &zebu_config::Admin, settings: &TlsSettings) -> Result<Prot
     };
     let context = TlsContext::new(settings, Use::Accept)
         .map_err(|error| format!("TLS (settings that begin with ssl.quorum.): {error}"))?;
-    context.fetch_lists();
     Ok(match admin.force_https {
         true => Protection::Tls(Arc::new(context)),
         false => Protection::TlsOrPlainText(Arc::new(context)),

@@ -317,7 +317,13 @@ fn check_access(
     let ids = ids.map_err(|refusal| match refusal {
         Refusal::Missing if command.access != Access::Administrators => (StatusCode::UNAUTHORIZED, NOT_KNOWN),
         Refusal::Missing => (StatusCode::UNAUTHORIZED, "Auth info is missing for the command"),
-        Refusal::Invalid => (StatusCode::UNAUTHORIZED, "Not authenticated"),
+        Refusal::Invalid(cause) => {
+            shared
+                .clients
+                .faults
+                .refused(request.peer, &format!("admin port: {cause}"));
+            (StatusCode::UNAUTHORIZED, "Not authenticated")
+        }
     })?;
     if gate::is_kept_out(shared, ids) || command.access == Access::Users && gate::hides_lists(shared, ids) {
         logins::note_refused(shared, ids, request.peer);
