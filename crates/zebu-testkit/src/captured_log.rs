@@ -1,16 +1,26 @@
 //! Captures what the current test thread logs.
 
 use std::fmt::{Debug, Write};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::{Mutex, MutexGuard};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
-use tracing::{Event, Level, Metadata, Subscriber};
+use tracing::{Dispatch, Event, Level, Metadata, Subscriber};
 
 /// The captured log. Each event of level `info` or above is one line that starts with the level.
-#[derive(Clone, Default)]
+#[derive(Clone)]
 pub struct CapturedLog(Arc<Mutex<String>>);
+
+impl Default for CapturedLog {
+    fn default() -> Self {
+        // While there is only one subscriber, `tracing` asks the thread that first reaches a log line whether anybody wants
+        // it, and keeps the answer. That thread may belong to a test that captures nothing.
+        static SECOND: OnceLock<Dispatch> = OnceLock::new();
+        SECOND.get_or_init(|| Dispatch::new(Self(Arc::default())));
+        Self(Arc::default())
+    }
+}
 
 impl CapturedLog {
     /// Returns what was logged since the last call.
