@@ -127,7 +127,23 @@ impl TlsContext {
     /// Sets the hosts by which other members reach this server, for [`TlsContext::host_names`].
     #[must_use]
     pub fn with_own_hosts(self, own_hosts: Vec<String>) -> Self {
-        Self { own_hosts, ..self }
+        let context = Self { own_hosts, ..self };
+        let configs = context.configs.read().clone();
+        let checked = context
+            .needed_roles()
+            .filter(|role| context.mismatch_for(*role) == Mismatch::Refused);
+        for unfit in checked.filter_map(|role| UnfitKey::by_host(configs.keys.get(role)?, role, &context.own_hosts)) {
+            tracing::warn!(error = %unfit, "members that verify host names refuse this server's certificate");
+        }
+        context
+    }
+
+    /// Returns the setting for the names in certificates of `role`.
+    const fn mismatch_for(&self, role: Role) -> Mismatch {
+        match role {
+            Role::Server => self.settings.host_names.of_servers,
+            Role::Client => self.settings.host_names.of_clients,
+        }
     }
 
     /// Returns how a peer is treated whose certificate is for another name.
@@ -254,7 +270,7 @@ impl TlsContext {
     fn unfit_keys_in(&self, configs: &Configs) -> Vec<UnfitKey> {
         Vec::from_iter(
             self.needed_roles()
-                .filter_map(|role| self.unfit(&configs.keys, role, &configs.trust)),
+                .filter_map(|role| self.unfit(configs.keys.get(role)?, role, &configs.trust)),
         )
     }
 
@@ -264,8 +280,8 @@ impl TlsContext {
         self.purpose.roles().iter().copied().filter(is_needed)
     }
 
-    fn unfit(&self, keys: &ByRole<Keys>, role: Role, trust: &ByRole<Trust>) -> Option<UnfitKey> {
-        let (keys, of_members) = (keys.get(role)?, trust.get(role).filter(|_| self.purpose == Use::Both));
+    fn unfit(&self, keys: &Keys, role: Role, trust: &ByRole<Trust>) -> Option<UnfitKey> {
+        let of_members = trust.get(role).filter(|_| self.purpose == Use::Both);
         UnfitKey::by_usage(keys, role, trust).or_else(|| UnfitKey::by_trust(keys, role, of_members?))
     }
 
@@ -439,7 +455,7 @@ impl TlsContext {
                     tracing::error!(%error, "the keys in the files cannot be used; new connections use the previous ones, until a restart");
                 }
                 Err(error) => {
-                    tracing::error!(%error, "the trust store files have changed and cannot be used; new connections use the previous ones");
+                    tracing::error!(%error, "a trust store or a list of revoked certificates cannot be used; new connections use the previous ones, and the previous keys");
                 }
             },
         }
@@ -448,13 +464,21 @@ impl TlsContext {
 
     /// Refuses keys that cannot play a role which the `present` keys still can.
     fn check_successor(&self, present: &ByRole<Keys>, successor: Configs) -> Result<Configs, TlsError> {
-        let unfit = |keys: &ByRole<Keys>, role| {
-            self.unfit(keys, role, &successor.trust)
-                .or_else(|| UnfitKey::by_date(keys.get(role)?, role))
-        };
-        let found = self
-            .needed_roles()
-            .find_map(|role| unfit(&successor.keys, role).filter(|_| unfit(present, role).is_none()));
+        let found = self.needed_roles().find_map(|role| {
+            let (present, new) = (present.get(role)?, successor.keys.get(role)?);
+            let unusable = |keys| {
+                self.unfit(keys, role, &successor.trust)
+                    .or_else(|| UnfitKey::by_date(keys, role))
+            };
+            let hosts = if self.mismatch_for(role) == Mismatch::Ignored {
+                &[][..]
+            } else {
+                &self.own_hosts
+            };
+            let misnamed = |keys| UnfitKey::by_host(keys, role, hosts);
+            let worse = unusable(new).or_else(|| misnamed(new).filter(|_| misnamed(present).is_none()));
+            worse.filter(|_| unusable(present).is_none())
+        });
         found.map_or(Ok(successor), |unfit| Err(TlsError::Unusable(unfit.to_string())))
     }
 }

@@ -64,6 +64,11 @@ impl Keys {
         self.in_use(role).map(|key| key.validity).reduce(Validity::overlap)
     }
 
+    /// Returns whether the keys that are in use for `role` have valid certificates of their own.
+    pub(crate) fn are_valid(&self, role: Role, now: SystemTime) -> bool {
+        self.in_use(role).all(|key| key.own_validity.includes(now))
+    }
+
     /// Returns whether all certificates that are in use for `role` were issued for `host`.
     pub(crate) fn are_for(&self, role: Role, host: &str) -> bool {
         self.in_use(role).all(|key| key.is_for(host))

@@ -63,21 +63,31 @@ impl UnfitKey {
     /// Returns why a peer with the trust store `trust` refuses all certificates of `keys`.
     pub(crate) fn by_trust(keys: &Keys, role: Role, trust: &Trust) -> Option<Self> {
         Self::find(keys, role, |own, issuers| {
-            // A list of revoked certificates may not have been downloaded yet.
-            let error = trust
-                .check(own, issuers, role, UnixTime::now())
-                .err()
-                .filter(|error| !lacks_list(error))?;
+            // Only the others need a self-signed certificate in their trust stores.
+            let parsed = plain_form::parsed(std::slice::from_ref(own));
+            let is_self_signed = parsed.iter().any(|own| own.issuer().as_raw() == own.subject().as_raw());
+            let error = trust.check(own, issuers, role, UnixTime::now()).err()?;
+            let may_get_list = trust.downloads_lists() && lacks_list(&error);
             let cause = TlsError::Handshake(io::Error::other(error));
-            Some(format!("members with the same trust store refuse it: {cause}"))
+            (!is_self_signed && !may_get_list).then(|| format!("members with the same trust store refuse it: {cause}"))
         })
     }
 
-    /// Returns whether the certificates of `keys` have expired, or are not valid yet.
+    /// Returns whether the certificates of `keys` have expired, or are not valid yet. Peers may not need the rest of a chain.
     pub(crate) fn by_date(keys: &Keys, role: Role) -> Option<Self> {
-        let is_valid = keys.validity(role)?.includes(SystemTime::now());
+        let is_valid = keys.are_valid(role, SystemTime::now());
         Self::find(keys, role, |_, _| {
             (!is_valid).then(|| "the certificate is not valid now".to_owned())
+        })
+    }
+
+    /// Returns whether the certificates of `keys` lack one of this server's `hosts`.
+    pub(crate) fn by_host(keys: &Keys, role: Role, hosts: &[String]) -> Option<Self> {
+        let host = hosts.iter().find(|host| !keys.are_for(role, host))?;
+        Self::find(keys, role, |_, _| {
+            Some(format!(
+                "the certificate is not for {host}, which its server.N line names"
+            ))
         })
     }
 

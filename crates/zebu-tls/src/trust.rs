@@ -118,6 +118,11 @@ impl Trust {
         })
     }
 
+    /// Returns whether lists of revoked certificates come from the web, and so may be missing for a while.
+    pub(crate) const fn downloads_lists(&self) -> bool {
+        matches!(self.revocation, Some(Revocation::Points(_)))
+    }
+
     /// Returns the names of the trusted certificates, if they fit into `bytes_max`. A part of them is never sent, because
     /// a peer that misses its authority presents no certificate.
     fn hints_within(&self, bytes_max: usize) -> Option<&[DistinguishedName]> {

@@ -144,11 +144,8 @@ async fn renewal_that_the_members_would_refuse_keeps_the_key_but_not_the_trust_s
     let (files, renewed) = (authority.issue("127.0.0.1"), other.issue("127.0.0.1"));
     let member = tls(&files, true, false);
     let read = |path: &Path| std::fs::read_to_string(path).unwrap();
-    let log = CapturedLog::default();
-    let _guard = tracing::subscriber::set_default(log.clone());
     std::fs::write(&files.key_store, read(&renewed.key_store)).unwrap();
     assert_eq!(pass_message(&member, &member).await.unwrap(), MESSAGE);
-    assert!(log.take().contains("members with the same trust store refuse it"));
 
     // The next renewal is of no use either, and must not keep another authority out.
     authority.issue_for_serving("127.0.0.1");
@@ -172,27 +169,6 @@ fn key_that_its_own_trust_store_refuses_is_named_at_the_start() {
     let _guard = tracing::subscriber::set_default(log.clone());
     tls(&files, true, false);
     assert!(log.take().contains("members with the same trust store refuse it"));
-}
-
-#[tokio::test]
-async fn renewal_does_not_replace_a_key_with_one_that_cannot_play_its_role() {
-    let authority = Authority::new();
-    let member = tls(&authority.issue("127.0.0.1"), true, false);
-    let log = CapturedLog::default();
-    let _guard = tracing::subscriber::set_default(log.clone());
-    for (renew, usage) in [
-        (Authority::issue_for_serving as fn(&_, &_) -> _, "clientAuth"),
-        (Authority::issue_for_connecting, "serverAuth"),
-    ] {
-        renew(&authority, "127.0.0.1");
-        assert!(member.certificates().unwrap().unfit_keys().is_empty());
-        let text = log.take();
-        assert!(text.contains(usage) && text.contains("the previous ones"), "{text}");
-        assert_eq!(pass_message(&member, &member).await.unwrap(), MESSAGE);
-    }
-    authority.issue("127.0.0.1");
-    assert!(member.certificates().unwrap().unfit_keys().is_empty());
-    assert!(log.take().contains("reloaded"));
 }
 
 #[tokio::test]
@@ -331,6 +307,41 @@ fn member(files: &Issued, own: &str) -> Protection {
             .unwrap();
         config.ensemble.membership.add("server.2", "zoo2:1:2").unwrap();
     })
+}
+
+#[test]
+fn renewal_that_would_not_work_is_refused_with_its_cause() {
+    let (authority, other) = (Authority::new(), Authority::new());
+    let (files, (_, list)) = (authority.issue("zoo1"), authority.issue_revoked("revoked"));
+    let read = |path: &Path| std::fs::read_to_string(path).unwrap();
+    std::fs::write(&files.trust_store, read(&authority.trusted()) + &read(&other.trusted())).unwrap();
+    let mut settings = Config::for_test(Path::new("/nowhere")).ensemble.tls.settings;
+    files.apply(&mut settings);
+    settings.crl_file = Some(list);
+    // A `Protection` also reloads on a thread of its own, whose log is not captured.
+    let context = TlsContext::new(settings, Use::Both)
+        .unwrap()
+        .with_own_hosts(vec!["zoo1".to_owned()]);
+    let log = CapturedLog::default();
+    let _guard = tracing::subscriber::set_default(log.clone());
+    let renew = |renewed: Issued| {
+        std::fs::write(&files.key_store, read(&renewed.key_store)).unwrap();
+        assert!(context.unfit_keys().is_empty());
+        log.take()
+    };
+    for (text, cause) in [
+        (renew(authority.issue_for_serving("zoo1")), "clientAuth"),
+        (renew(authority.issue_for_connecting("zoo1")), "serverAuth"),
+        (renew(authority.issue("elsewhere")), "is not for zoo1"),
+        // The file has no list of this authority.
+        (
+            renew(other.issue("zoo1")),
+            "members with the same trust store refuse it",
+        ),
+    ] {
+        assert!(text.contains(cause) && text.contains("the previous ones"), "{text}");
+    }
+    assert!(renew(authority.issue("zoo1")).contains("reloaded"));
 }
 
 #[tokio::test]

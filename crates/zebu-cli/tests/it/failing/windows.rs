@@ -178,7 +178,7 @@ fn script_goes_on_after_one_write_in_doubt_but_not_after_several() {
             "script",
             format!("set {root} v\n").repeat(6) + &format!("deleteall {root}\n"),
         );
-        let run = run("zebu shell <script", Op::create(&format!("{root}-other"), ""));
+        let run = run("zebu shell <script", Op::create(format!("{root}-other"), ""));
         if matches!(run.fault, Fault::Loss { .. }) {
             let is_kept = terminal.run(&format!("zebu get {root}")).status.success();
             assert_eq!((is_kept, run.is_success), (at < PLACES - 1, false));
