@@ -946,7 +946,7 @@ pub const STEPS: &[Step] = &[
         name: "console-browsers",
         what: "daily work in the console succeeds in Firefox, and in Chromium also in dark colours and on a phone",
         tier: Nightly(Part::Clients),
-        seconds: 84,
+        seconds: 335,
         needs: &[Need::Browser, Need::FirefoxAndNginx, Need::Python],
         machine: Machine::Shared("waits for the page, and measures no time"),
         run: Function(console::run_everywhere),

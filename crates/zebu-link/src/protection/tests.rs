@@ -14,7 +14,7 @@ use zebu_proto::quorum::HostPort;
 use zebu_testkit::captured_log::CapturedLog;
 use zebu_testkit::certificates::{Authority, Issued};
 use zebu_testkit::wait::until;
-use zebu_tls::{HostNames, Mismatch, PeerCertificate};
+use zebu_tls::{HostNames, Mismatch, PeerCertificate, TlsContext, Use};
 
 use crate::authentication::Unauthenticated;
 use crate::callers::CallerKind;
