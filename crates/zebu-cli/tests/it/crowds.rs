@@ -109,7 +109,7 @@ fn the_oldest_silent_connection_to_the_quorum_port_is_closed_at_the_limit() {
     let places = Place::loopback_free(3).unwrap();
     let mut members = Members::prepare(&setup, &places);
     (0..3).for_each(|index| members.run(index));
-    let leader = members.ensemble.wait_for_leader(PATIENCE).unwrap();
+    let leader = members.ensemble.wait_until_all_serve(PATIENCE).unwrap();
     let (port, follower) = (loopback(places[leader].quorum_port), (leader + 1) % 3);
     members.kill(follower);
     let mut oldest = connect(port);

@@ -307,6 +307,8 @@ fn refusing_member_fills_an_emptied_voter_without_the_third_only_after_its_loss_
 fn status_names_different_histories_if_a_survivor_has_run_standalone() {
     let mut members = Members::prepare(&Setup::default(), &Place::loopback_free(3).unwrap());
     (0..3).for_each(|index| members.run(index));
+    // A member that has never joined is empty, and makes no quorum.
+    members.ensemble.wait_until_all_serve(PATIENCE).unwrap();
     session(&members, 0).create("/kept", b"");
     members.kill(0);
     // Only the other two get a later epoch.

@@ -30,10 +30,7 @@ fn start(more: &str) -> (Members, usize) {
     };
     let mut members = Members::prepare(&setup, &Place::loopback_free(4).unwrap());
     (0..4).for_each(|index| members.run(index));
-    for index in 0..4 {
-        members.ensemble.member(index).wait_until_serving(PATIENCE).unwrap();
-    }
-    let leader = members.ensemble.wait_for_leader(PATIENCE).unwrap();
+    let leader = members.ensemble.wait_until_all_serve(PATIENCE).unwrap();
     (members, leader)
 }
 
