@@ -33,6 +33,9 @@ const WAIT: Duration = Duration::from_millis(100);
 const STEP: Duration = Duration::from_micros(250);
 /// Linux lets even a thread of the lowest priority finish its time slice, so a search offers its core this often.
 const YIELD_EVERY: Duration = Duration::from_micros(15);
+/// On a machine without idle time, each offer costs the search a long wait, so it would never end. It stops offering after a
+/// wait of this length.
+const STARVED_AFTER: Duration = Duration::from_millis(20);
 const REST_MAX: Duration = Duration::from_millis(10);
 
 /// Everything that the result of a search depends on.
@@ -264,6 +267,7 @@ impl Search {
         };
         let (mut part, goal) = (Part::new(self), next.unwrap_or(self.last));
         let (mut began, mut yielded, mut unreported) = (Instant::now(), Duration::ZERO, 0);
+        let mut is_starved = false;
         let flow = reader.scan(logs, |found| {
             match found {
                 Found::Gap { .. } | Found::PossibleGap => part.begin_again(End::Gap, None),
@@ -282,13 +286,14 @@ impl Search {
             }
             let worked = began.elapsed();
             if worked >= STEP {
+                is_starved |= worked >= STARVED_AFTER;
                 self.count(std::mem::take(&mut unreported));
                 thread::sleep((3 * worked).min(REST_MAX));
                 (began, yielded) = (Instant::now(), Duration::ZERO);
                 if let Err(abandoned) = self.check_wanted() {
                     return ControlFlow::Break(Err(abandoned));
                 }
-            } else if worked >= yielded + YIELD_EVERY {
+            } else if !is_starved && worked >= yielded + YIELD_EVERY {
                 thread::yield_now();
                 yielded = worked;
             }
