@@ -14,6 +14,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::keys::Keys;
 use crate::refusal::lacks_list;
+use crate::store::names_itself;
 use crate::trust::{Role, Trust};
 use crate::{TlsError, path_rules, plain_form};
 
@@ -64,8 +65,7 @@ impl UnfitKey {
     pub(crate) fn by_trust(keys: &Keys, role: Role, trust: &Trust) -> Option<Self> {
         Self::find(keys, role, |own, issuers| {
             // Only the others need a self-signed certificate in their trust stores.
-            let parsed = plain_form::parsed(std::slice::from_ref(own));
-            let is_self_signed = parsed.iter().any(|own| own.issuer().as_raw() == own.subject().as_raw());
+            let is_self_signed = plain_form::parsed(std::slice::from_ref(own)).iter().any(names_itself);
             let error = trust.check(own, issuers, role, UnixTime::now()).err()?;
             let may_get_list = trust.downloads_lists() && lacks_list(&error);
             let cause = TlsError::Handshake(io::Error::other(error));

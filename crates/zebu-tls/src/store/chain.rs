@@ -125,7 +125,7 @@ fn best_issuer(
     best.map(|(index, _)| *index)
 }
 
-fn names_itself(certificate: &X509Certificate<'_>) -> bool {
+pub(crate) fn names_itself(certificate: &X509Certificate<'_>) -> bool {
     certificate.issuer().as_raw() == certificate.subject().as_raw()
 }
 

@@ -19,6 +19,7 @@ use std::time::SystemTime;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use zebu_proto::{Secret, text};
 
+pub(crate) use self::chain::names_itself;
 pub use self::error::{Problem, StoreError};
 use crate::settings::{Password, StoreFile, StoreFormat};
 use crate::validity::Validity;
