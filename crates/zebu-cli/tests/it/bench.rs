@@ -2,13 +2,12 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use zebu_testkit::wait;
 
 use crate::scripting::{code, output, zebu};
-use crate::serving::{PATIENCE, Serving, end_of, serve, signal};
+use crate::serving::{Serving, end_of, serve, signal};
 
 const BRIEFLY: &str = "--duration 0.2s --warm-up 0 --connections 3 --keys 20";
 
@@ -72,12 +71,8 @@ fn ctrl_c_removes_the_node() {
     .stdout(Stdio::piped())
     .spawn()
     .unwrap();
-    let deadline = Instant::now() + PATIENCE;
     let nodes = || output(&server, "shell getAllChildrenNumber /").parse::<u32>().unwrap();
-    while nodes() < 200 {
-        assert!(Instant::now() < deadline, "no nodes are created");
-        thread::sleep(Duration::from_millis(20));
-    }
+    wait::until("nodes are created", || nodes() >= 200);
     signal(bench.id(), "INT");
     assert_eq!(end_of(&mut bench).code(), Some(130));
     let line = BufReader::new(bench.stdout.take().unwrap()).lines().next();

@@ -6,10 +6,10 @@ use std::io::{ErrorKind, Write};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
-use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, terminate};
+use zebu_testkit::wait;
+
+use crate::serving::{Serving, end_of, log_with, serve, terminate};
 use crate::terminal::Terminal;
 
 #[test]
@@ -81,11 +81,8 @@ fn start_script_puts_the_audit_log_into_the_log_directory() {
         .env("ZOO_LOG_DIR", &logs);
     command.env_remove("SERVER_JVMFLAGS").env_remove("JVMFLAGS");
     let mut server = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-    let deadline = Instant::now() + PATIENCE;
     let names = |folder| fs::read_dir(folder).map_or(0, Iterator::count);
-    while names(&logs) + names(&here) == 0 && server.try_wait().unwrap().is_none() && Instant::now() < deadline {
-        thread::sleep(Duration::from_millis(10));
-    }
+    wait::until("a file is written", || names(&logs) + names(&here) > 0);
     terminate(&server);
     end_of(&mut server);
     assert!(logs.join("audit.log").exists());

@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::Value;
 use zebu_testkit::client::Session;
+use zebu_testkit::wait;
 
 use crate::members::Members;
+use crate::serving::PATIENCE;
 use crate::status::{problems, start};
 
 fn zebu(arguments: &[&str], last: &Path) -> Output {
@@ -32,11 +34,7 @@ fn files(dir: &Path, prefix: &str) -> Vec<PathBuf> {
 }
 
 fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what}");
-        thread::sleep(Duration::from_millis(2));
-    }
+    wait::within(PATIENCE, what, || Ok(is_so().then_some(()))).unwrap();
 }
 
 fn is_well(document: &Value) -> bool {

@@ -8,6 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
+use zebu_testkit::wait;
 
 /// Time limit for a server to start or stop. It is far longer than any test needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -120,15 +121,6 @@ pub(crate) fn log_with(path: &Path, words: &str, count: usize) -> String {
 
 /// Waits for a process to exit, and kills it if it takes too long.
 pub(crate) fn end_of(process: &mut Child) -> ExitStatus {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(status) = process.try_wait().unwrap() {
-            return status;
-        }
-        if Instant::now() > deadline {
-            let _ = process.kill();
-            panic!("it does not end");
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
+    let ended = wait::within(PATIENCE, "the process ends", || Ok(process.try_wait()?));
+    ended.inspect_err(|_| drop(process.kill())).unwrap()
 }
