@@ -91,7 +91,7 @@ pub(super) const fn fits(bytes: usize, bytes_max: usize) -> Result<(), Refusal> 
     }
 }
 
-/// Returns whether a request can copy more than a quarter of [`MULTI_READ_BYTES`], beside its largest result.
+/// Returns whether a request can copy more than a quarter of `MULTI_READ_BYTES`, beside its largest result.
 #[must_use]
 pub fn may_copy_much(op: i32, body: &[u8]) -> bool {
     let can_copy_much = |request: Request<'_>| {
