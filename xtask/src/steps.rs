@@ -12,7 +12,7 @@ use anyhow::Result;
 use clap::ValueEnum;
 
 pub use self::list::{STEPS, WITHOUT_RELEASE_BUILD};
-use crate::harness::context::{Context, Tally};
+use crate::harness::context::{Context, STEP_VARIABLE, Tally};
 use crate::harness::install::{Need, earlier};
 
 /// One step of the test run.
@@ -171,6 +171,7 @@ fn expand(context: &Context, line: &str, seed: u32) -> Vec<String> {
 /// Runs a command, and prints its result with the `line` that repeats it.
 fn run_line(context: &Context, line: &str, command: &mut Command) -> Result<Tally> {
     let start = Instant::now();
+    command.env(STEP_VARIABLE, context.log_path().file_stem().unwrap_or_default());
     let (has_passed, _) = context.run_for_result(command)?;
     let result = if has_passed { "passed" } else { "FAILED" };
     context.announce(&format!("{result} in {} s: {line}", start.elapsed().as_secs()));

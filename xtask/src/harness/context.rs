@@ -6,7 +6,7 @@ use std::iter::Sum;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::thread;
+use std::{env, thread};
 
 use anyhow::{Context as _, Result, bail};
 
@@ -52,6 +52,10 @@ impl Sum for Tally {
     }
 }
 
+/// Names the step that has started this program. Steps that run side by side may start the same suite, so the name of
+/// the suite alone would not keep their logs apart.
+pub(crate) const STEP_VARIABLE: &str = "ZEBU_TEST_STEP";
+
 /// Gives a running step access to the workspace and to its log, and runs commands for it.
 ///
 /// The step's messages and the output of its commands go to the step's log. The log is shown if the step fails.
@@ -73,7 +77,8 @@ impl Context {
     pub fn new(workspace: Workspace, name: &str, progress: Option<Progress>) -> Result<Self> {
         let folder = workspace.logs();
         fs::create_dir_all(&folder).with_context(|| format!("cannot make {}", folder.display()))?;
-        let log_path = folder.join(format!("{name}.log"));
+        let step = env::var(STEP_VARIABLE).map_or_else(|_| String::new(), |step| step + "-");
+        let log_path = folder.join(format!("{step}{name}.log"));
         let log = File::create(&log_path).with_context(|| format!("cannot make {}", log_path.display()))?;
         Ok(Self {
             workspace,
