@@ -44,6 +44,16 @@ pub const WITHOUT_RELEASE_BUILD: &[&str] = &[
     "crates",
 ];
 
+const CURATOR_IN_SURROUNDINGS: &[Need] = &[
+    Need::Java,
+    Need::MavenZooKeeper,
+    Need::JavaClientTests,
+    Need::CCompiler,
+    Need::Tunnels,
+    Need::Iproute2,
+    Need::Namespaces,
+];
+
 /// All steps, in the order they run.
 pub const STEPS: &[Step] = &[
     Step {
@@ -831,24 +841,34 @@ pub const STEPS: &[Step] = &[
         machine: Machine::Alone("the emulator keeps a core busy"),
         run: Suites(&["kernel --only power --cuts 20 --seed $SEED"]),
     },
-    // The steps that mostly wait stand together, the longest first, so that they end at about the same time.
     Step {
-        name: "curator-long",
-        what: "Curator's tests pass wherever they pass on Java 3.9, with TLS only and over a long link",
-        tier: Nightly(Part::Surroundings),
-        seconds: 881,
-        needs: &[
-            Need::Java,
-            Need::MavenZooKeeper,
-            Need::JavaClientTests,
-            Need::CCompiler,
-            Need::Tunnels,
-            Need::Iproute2,
-            Need::Namespaces,
-        ],
-        machine: Machine::Shared("waits for timeouts of sessions and connections"),
-        run: Suites(&["java-clients --surroundings tls", "java-clients --surroundings far"]),
+        name: "macos",
+        what: "clippy finds nothing in any target when it compiles for macOS",
+        tier: Nightly(Part::Platforms),
+        seconds: 115,
+        needs: &[Need::Installer, Need::Python],
+        machine: Machine::Spare("compiles, while Curator's tests wait"),
+        run: Commands(&["nice -n 19 cargo xtask dist-test macos"]),
     },
+    Step {
+        name: "rustdoc",
+        what: "the documentation of the program's crates builds without a warning",
+        tier: Nightly(Part::Platforms),
+        seconds: 0,
+        needs: &[],
+        machine: Machine::Spare("compiles, while Curator's tests wait"),
+        run: Commands(&["RUSTDOCFLAGS=-Dwarnings nice -n 19 cargo doc --no-deps --locked --keep-going"]),
+    },
+    Step {
+        name: "curator-tls",
+        what: "Curator's tests pass wherever they pass on Java 3.9, with TLS only",
+        tier: Nightly(Part::Surroundings),
+        seconds: 500,
+        needs: CURATOR_IN_SURROUNDINGS,
+        machine: Machine::Alone("on an overloaded machine, a handshake takes longer than some tests wait"),
+        run: Suites(&["java-clients --surroundings tls"]),
+    },
+    // The steps that mostly wait stand together, the longest first, so that they end at about the same time.
     Step {
         name: "java-clients-long",
         what: "every test in the jars of the Java client and of Curator passes on zebu if it passes on Java 3.9",
@@ -875,6 +895,15 @@ pub const STEPS: &[Step] = &[
         ],
         machine: Machine::Shared("waits for timeouts of sessions and connections"),
         run: Suites(&["kazoo --ensemble --surroundings tls", "kazoo --surroundings far"]),
+    },
+    Step {
+        name: "curator-far",
+        what: "Curator's tests pass wherever they pass on Java 3.9, over a long link",
+        tier: Nightly(Part::Surroundings),
+        seconds: 375,
+        needs: CURATOR_IN_SURROUNDINGS,
+        machine: Machine::Shared("waits for timeouts of sessions and connections"),
+        run: Suites(&["java-clients --surroundings far"]),
     },
     Step {
         name: "lock-long",
@@ -1021,6 +1050,15 @@ pub const STEPS: &[Step] = &[
         run: Suites(&["dist-test unpacked training publish"]),
     },
     Step {
+        name: "crates",
+        what: "the crates can be packaged, and the program that cargo installs serves",
+        tier: Nightly(Part::Platforms),
+        seconds: 740,
+        needs: &[Need::Python],
+        machine: Machine::Spare("compiles, while the next step leaves a core idle"),
+        run: Commands(&["nice -n 19 cargo xtask dist-test crates"]),
+    },
+    Step {
         name: "systemd",
         what: "the packages are installed, upgraded and removed in containers with systemd",
         tier: Nightly(Part::Packages),
@@ -1053,33 +1091,6 @@ pub const STEPS: &[Step] = &[
         needs: &[Need::Installer, Need::Python, Need::Packagers, Need::ReleaseTools],
         machine: Machine::Spare("compiles, while the pods mostly wait"),
         run: Commands(&["nice -n 19 cargo xtask dist-test old-glibc --no-profile"]),
-    },
-    Step {
-        name: "crates",
-        what: "the crates can be packaged, and the program that cargo installs serves",
-        tier: Nightly(Part::Platforms),
-        seconds: 740,
-        needs: &[Need::Python],
-        machine: Machine::Spare("compiles, while the pods mostly wait"),
-        run: Commands(&["nice -n 19 cargo xtask dist-test crates"]),
-    },
-    Step {
-        name: "macos",
-        what: "clippy finds nothing in any target when it compiles for macOS",
-        tier: Nightly(Part::Platforms),
-        seconds: 115,
-        needs: &[Need::Installer, Need::Python],
-        machine: Machine::Spare("compiles, while the pods mostly wait"),
-        run: Commands(&["nice -n 19 cargo xtask dist-test macos"]),
-    },
-    Step {
-        name: "rustdoc",
-        what: "the documentation of the program's crates builds without a warning",
-        tier: Nightly(Part::Platforms),
-        seconds: 0,
-        needs: &[],
-        machine: Machine::Spare("compiles, while the pods mostly wait"),
-        run: Commands(&["RUSTDOCFLAGS=-Dwarnings nice -n 19 cargo doc --no-deps --locked --keep-going"]),
     },
     Step {
         name: "pods",
