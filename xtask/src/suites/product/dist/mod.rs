@@ -192,6 +192,8 @@ fn crates(context: &Context) -> Result<()> {
             .args(arguments)
             .args(["--locked", "--target-dir"])
             .arg(target.path());
+        // A packaged crate does not have the workspace's profiles.
+        command.env("CARGO_PROFILE_DEV_DEBUG", "false");
         command
     };
     context.run(&mut cargo(&["package", "--workspace", "--allow-dirty"]))?;
