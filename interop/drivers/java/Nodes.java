@@ -312,11 +312,13 @@ final class Nodes {
         c.createWithStat(q + "/c", "", CreateMode.PERSISTENT_WITH_TTL, 100_000);
         c.set(q, "123456789");
         c.set(q + "/b", "12345");
+        letLeaderApply();
         c.set(q + "/b", "123456");
         c.get(below + "/zookeeper_stats");
         c.delete(q + "/a");
         c.get(below + "/zookeeper_stats");
         c.delete(below + "/zookeeper_limits");
+        letLeaderApply();
         c.create(q + "/c", "1234567890");
     }
 
