@@ -22,8 +22,6 @@ def dial(port: int) -> socket.socket:
     if not CERTIFICATES:
         return connection
     context = ssl.create_default_context(cafile=CA)
-    # The certificates of the tests have no key identifiers, which Python requires.
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.load_cert_chain(OWN)
     return context.wrap_socket(connection, server_hostname=HOST)
 

@@ -1,7 +1,7 @@
 //! Certificates for servers and clients on this machine, as PEM files that both zebu and Java can read.
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, KeyUsagePurpose};
 
 pub(crate) use rcgen::{PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, SignatureAlgorithm};
 
@@ -16,6 +16,7 @@ impl Authority {
     pub(crate) fn new(name: &str) -> Result<Self> {
         let mut authority = CertificateParams::default();
         authority.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        authority.key_usages = vec![KeyUsagePurpose::KeyCertSign];
         authority.distinguished_name.push(DnType::CommonName, name);
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         Ok(Self(CertifiedIssuer::self_signed(authority, key)?))
@@ -34,8 +35,9 @@ impl Authority {
     /// Like [`Authority::issue`], for any hosts.
     pub(crate) fn issue_for(&self, hosts: &[&str], kind: &'static SignatureAlgorithm) -> Result<String> {
         let key = KeyPair::generate_for(kind)?;
-        let certificate =
-            CertificateParams::new(Vec::from_iter(hosts.iter().map(ToString::to_string)))?.signed_by(&key, &self.0)?;
-        Ok(key.serialize_pem() + &certificate.pem())
+        let mut certificate = CertificateParams::new(Vec::from_iter(hosts.iter().map(ToString::to_string)))?;
+        // Python refuses a certificate without it.
+        certificate.use_authority_key_identifier_extension = true;
+        Ok(key.serialize_pem() + &certificate.signed_by(&key, &self.0)?.pem())
     }
 }
