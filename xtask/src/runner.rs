@@ -378,7 +378,8 @@ mod tests {
         assert!(read("README.md").contains("\ncargo test --workspace "));
         assert!(script.contains("\n(ulimit -n 1024 && cargo test --workspace "));
         assert!(script.contains(" test --no-skips --prepare "));
-        assert!(script.contains("\ncargo xtask test --no-skips --skip unit --skip long --skip release >"));
+        let suites = "cargo xtask test --no-skips --skip unit --skip long --skip release";
+        assert!(script.contains(&format!("\n{suites} > >(tee \"$target/suites.log\") || failed+=")));
         assert!(script.contains(" test --skip-install --only long ||"));
         let others = choose(&[Tier::Ci], &[], &["unit".to_owned()]).unwrap();
         let nightly = Vec::from_iter(

@@ -863,7 +863,7 @@ pub const STEPS: &[Step] = &[
         name: "curator-tls",
         what: "Curator's tests pass wherever they pass on Java 3.9, with TLS only",
         tier: Nightly(Part::Surroundings),
-        seconds: 794,
+        seconds: 409,
         needs: CURATOR_IN_SURROUNDINGS,
         machine: Machine::Alone("on an overloaded machine, a handshake takes longer than some tests wait"),
         run: Suites(&["java-clients --surroundings tls"]),
