@@ -7,7 +7,7 @@ use serde_json::Value;
 use zebu_testkit::wait;
 
 use crate::scripting::{code, output, zebu};
-use crate::serving::{Serving, end_of, serve, signal};
+use crate::serving::{PATIENCE, Serving, end_of, serve, signal};
 
 const BRIEFLY: &str = "--duration 0.2s --warm-up 0 --connections 3 --keys 20";
 
@@ -72,8 +72,9 @@ fn ctrl_c_removes_the_node() {
     .spawn()
     .unwrap();
     let nodes = || output(&server, "shell getAllChildrenNumber /").parse::<u32>().unwrap();
-    wait::until("nodes are created", || nodes() >= 200);
+    let created = wait::within(PATIENCE, "nodes are created", || Ok((nodes() >= 200).then_some(())));
     signal(bench.id(), "INT");
+    created.unwrap();
     assert_eq!(end_of(&mut bench).code(), Some(130));
     let line = BufReader::new(bench.stdout.take().unwrap()).lines().next();
     let report: Value = serde_json::from_str(&line.unwrap().unwrap()).unwrap();

@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 
 use zebu_testkit::wait;
 
-use crate::serving::{Serving, end_of, log_with, serve, terminate};
+use crate::serving::{PATIENCE, Serving, end_of, log_with, serve, terminate};
 use crate::terminal::Terminal;
 
 #[test]
@@ -82,9 +82,11 @@ fn start_script_puts_the_audit_log_into_the_log_directory() {
     command.env_remove("SERVER_JVMFLAGS").env_remove("JVMFLAGS");
     let mut server = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let names = |folder| fs::read_dir(folder).map_or(0, Iterator::count);
-    wait::until("a file is written", || names(&logs) + names(&here) > 0);
+    let file = || Ok((names(&logs) + names(&here) > 0).then_some(()));
+    let written = wait::within(PATIENCE, "a file is written", file);
     terminate(&server);
     end_of(&mut server);
+    written.unwrap();
     assert!(logs.join("audit.log").exists());
     assert_eq!(names(&here), 0);
 }
