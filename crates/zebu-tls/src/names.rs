@@ -131,8 +131,7 @@ mod tests {
     use super::*;
 
     fn bytes(digits: &str) -> Vec<u8> {
-        let byte = |at| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
-        (0..digits.len()).step_by(2).map(byte).collect()
+        hex::decode(digits).unwrap()
     }
 
     /// `subjects.txt` contains DER-encoded names covering all string types, special characters, and attributes without

@@ -1,7 +1,5 @@
 //! Reads recorded traffic between Java clients and a Java server.
 
-use std::fmt::Write as _;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Release {
     V380,
@@ -83,8 +81,8 @@ fn frame(line: &'static str) -> Frame {
     let [name, _source, connection, direction, payload]: [&str; 5] =
         line.split(' ').collect::<Vec<_>>().try_into().unwrap();
     let (direction, payload) = match (direction, payload) {
-        (">", payload) => (Direction::Request, unhex(payload)),
-        ("<", payload) => (Direction::Reply, unhex(payload)),
+        (">", payload) => (Direction::Request, hex::decode(payload).unwrap()),
+        ("<", payload) => (Direction::Reply, hex::decode(payload).unwrap()),
         ("x", "closed") => (Direction::ClosedByServer, Vec::new()),
         ("x", "gone" | "cut") => (Direction::ClosedByClient, Vec::new()),
         other => panic!("{other:?}"),
@@ -101,21 +99,6 @@ fn logged(line: &'static str) -> Logged {
     let [name, _zxid, record]: [&str; 3] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
     Logged {
         name,
-        bytes: unhex(record),
+        bytes: hex::decode(record).unwrap(),
     }
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    assert!(text.len().is_multiple_of(2));
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap())
-        .collect()
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
 }

@@ -10,8 +10,10 @@ mod difference;
 mod fixture;
 mod server;
 
+use hex::encode as hex;
+
 use self::difference::Differences;
-use self::fixture::{Direction, Run, hex};
+use self::fixture::{Direction, Run};
 use self::server::{Reads, Server};
 
 #[test]

@@ -156,9 +156,8 @@ mod tests {
         };
         let mut bytes = Vec::new();
         response.encode(&mut bytes);
-        let hex: alloc::string::String = bytes.iter().map(|byte| alloc::format!("{byte:02x}")).collect();
         assert_eq!(
-            hex,
+            hex::encode(&bytes),
             "00000000000027100100000f550d00000000001069e6316d42a2a296ef2ddfb95b9141d700"
         );
         assert_eq!(ConnectResponse::decode(&bytes).unwrap(), response);

@@ -520,13 +520,8 @@ mod tests {
     /// A record from a Java 3.8.0 ensemble's log.
     #[test]
     fn a_create_session_matches_captured_bytes() {
-        let hex = "010000113d57000000000000000000010000000 1000001a2086bd43afffffff600001770000000020000000051c6d660";
-        let digits: Vec<u8> = hex
-            .bytes()
-            .filter(|byte| *byte != b' ')
-            .map(|byte| u8::try_from(char::from(byte).to_digit(16).unwrap()).unwrap())
-            .collect();
-        let bytes: Vec<u8> = digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect();
+        let hex = "010000113d570000000000000000000100000001000001a2086bd43afffffff600001770000000020000000051c6d660";
+        let bytes = hex::decode(hex).unwrap();
         let record = TxnRecord::decode(&bytes).unwrap();
         assert_eq!(record.txn, Txn::CreateSession { timeout_ms: 6000 });
         assert_eq!(record.header.zxid, Zxid(0x1_0000_0001));

@@ -1,7 +1,6 @@
 //! Reads the fixtures in `testdata`.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use zebu_proto::{SessionId, Sid, Stat, Zxid};
 
@@ -209,7 +208,7 @@ fn frame(line: &'static str) -> Option<Frame> {
     Some(Frame {
         name,
         direction,
-        payload: unhex(payload),
+        payload: hex::decode(payload).unwrap(),
     })
 }
 
@@ -230,7 +229,7 @@ fn between(line: &'static str) -> Between {
         sender: sid(sender),
         receiver: sid(receiver),
         kind,
-        bytes: unhex(bytes),
+        bytes: hex::decode(bytes).unwrap(),
     }
 }
 
@@ -238,22 +237,11 @@ fn between(line: &'static str) -> Between {
 fn named(line: &'static str) -> Named {
     Named {
         name: line.split_once(' ').unwrap().0,
-        bytes: unhex(line.rsplit_once(' ').unwrap().1),
+        bytes: hex::decode(line.rsplit_once(' ').unwrap().1).unwrap(),
     }
-}
-
-fn unhex(text: &str) -> Vec<u8> {
-    assert!(text.len().is_multiple_of(2));
-    (0..text.len())
-        .step_by(2)
-        .map(|at| u8::from_str_radix(&text[at..at + 2], 16).unwrap())
-        .collect()
 }
 
 /// Formats bytes in hex, as the fixture files do, so that you can search those files for a failing test's output.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
+    hex::encode(bytes)
 }

@@ -74,8 +74,7 @@ fn done() -> Step {
 }
 
 fn bytes(hex: &str) -> Vec<u8> {
-    let digits = hex.as_bytes().chunks(2).map(|pair| std::str::from_utf8(pair).unwrap());
-    digits.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
+    hex::decode(hex).unwrap()
 }
 
 #[test]

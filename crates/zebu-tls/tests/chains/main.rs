@@ -12,7 +12,6 @@
 mod certificate;
 mod invent;
 
-use std::fmt::Write as _;
 use std::io::{Seek as _, Write as _};
 use std::ops::Range;
 use std::process::Command;
@@ -43,13 +42,6 @@ struct Judged {
     verdict: Result<(), String>,
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
 /// Returns zebu's verdicts, and a digest of the cases.
 fn judge(seeds: Range<u64>, with_lines: bool) -> (Vec<Judged>, String) {
     let mut digest = Context::new(&SHA256);
@@ -59,12 +51,12 @@ fn judge(seeds: Range<u64>, with_lines: bool) -> (Vec<Judged>, String) {
         all.for_each(|certificate| digest.update(&certificate.content()));
         judge_case(seed, &case, with_lines)
     }));
-    (judged, hex(digest.finish().as_ref()))
+    (judged, hex::encode(digest.finish()))
 }
 
 fn judge_case(seed: u64, case: &Case, with_line: bool) -> Judged {
     let [trusted, sent] = [&case.trusted, &case.sent].map(|list| Vec::from_iter(list.iter().map(Certificate::signed)));
-    let listed = |list: &[Vec<u8>]| Vec::from_iter(list.iter().map(|der| hex(der))).join(",");
+    let listed = |list: &[Vec<u8>]| Vec::from_iter(list.iter().map(hex::encode)).join(",");
     let role = if case.is_client { "client" } else { "server" };
     Judged {
         seed,

@@ -11,8 +11,7 @@ const AUTH: &str = "0000001dfffffffc00000064000000000000000664696765737400000003
 const TRACE: &[u8] = b"\x015c9e4a1b-0000-4000-8000-00000000abcd\n123\na=b\\nc\\\\\n1\n";
 
 fn hex(text: &str) -> Vec<u8> {
-    let byte = |at| u8::from_str_radix(&text[at..at + 2], 16).unwrap();
-    (0..text.len()).step_by(2).map(byte).collect()
+    hex::decode(text).unwrap()
 }
 
 fn recognized(version_and_options: &str) -> Option<Dialect> {

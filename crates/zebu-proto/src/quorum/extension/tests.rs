@@ -1,7 +1,5 @@
 //! Released servers send and expect the values in these tests, so none of them may change.
 
-use alloc::format;
-use alloc::string::String;
 use alloc::vec::Vec;
 
 use super::*;
@@ -39,8 +37,7 @@ const PLAIN: LearnerInfo = LearnerInfo::new(Sid(5), ConfigVersion(9));
 
 #[track_caller]
 fn expect_bytes(bytes: &[u8], fields: &[&str]) {
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, fields.concat().replace(' ', ""));
+    assert_eq!(hex::encode(bytes), fields.concat().replace(' ', ""));
 }
 
 fn packet(bytes: &[u8]) -> QuorumPacket<'_> {
