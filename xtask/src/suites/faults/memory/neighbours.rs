@@ -77,6 +77,16 @@ impl Work {
         }
     }
 
+    /// Returns whether the waiting requests of a thousand clients can exceed what a filled server has left.
+    const fn overfills(self, limit_mib: u64) -> bool {
+        match self {
+            Self::Upload => true,
+            // They take about 35 MiB, in the process and in its sockets.
+            Self::Batch => limit_mib <= 128,
+            Self::Value => false,
+        }
+    }
+
     /// A crowd that moves takes its part of the processors and of the link.
     const fn wait_max(self, rate: u64) -> Duration {
         match (self, rate) {
@@ -126,8 +136,7 @@ fn beside_a_crowd(site: &Site, work: Work, count: usize, rate: u64) -> Result<()
             Ok(newcomer.close()?)
         });
         is_over.store(true, Ordering::Relaxed);
-        // The sockets of a thousand uploaders do not fit into a small limit.
-        let may_lose = work == Work::Upload && count > 100;
+        let may_lose = count > 100 && work.overfills(site.limit_mib);
         ensure!(
             lost_alone == 0 || may_lose,
             "{lost_alone} equally slow clients were closed"
