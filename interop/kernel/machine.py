@@ -12,6 +12,8 @@ GUEST = "192.0.2.2"
 # As in the networks of clouds. Sockets then hold more than with small packets.
 MTU = 8900
 PATIENCE_SECONDS = 180
+SMALL_MIB = 768
+LARGE_MIB = 4096
 MODULES = "virtio_pci virtio_blk virtio_net sch_netem crc32c_generic xfs"
 # The shell reads its commands from the first serial port. Server N logs to serial port N.
 INIT = """#!/bin/busybox sh
@@ -123,7 +125,7 @@ class Machine:
 
 
 @asynccontextmanager
-async def boot(image: Image) -> AsyncIterator[Machine]:
+async def boot(image: Image, mib: int = SMALL_MIB) -> AsyncIterator[Machine]:
     """Runs a machine, and then cuts the power of the machine and of its disk."""
     socket = image.folder / "socket"
     socket.unlink(missing_ok=True)
@@ -133,7 +135,7 @@ async def boot(image: Image) -> AsyncIterator[Machine]:
     try:
         await until("the disk is ready", socket.exists)
         qemu = await asyncio.create_subprocess_exec(
-            *["qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem", "-m", "768", "-nodefaults", "-display", "none"],
+            *["qemu-system-x86_64", "-accel", "tcg", "-cpu", "Nehalem", "-m", str(mib), "-nodefaults", "-display", "none"],
             *["-no-reboot", "-kernel", str(image.kernel), "-initrd", "initrd"],
             *["-append", "console=ttyS0 loglevel=1 panic=-1 mitigations=off cryptomgr.notests"],
             *["-serial", "stdio", "-serial", "file:1.log", "-serial", "file:2.log", "-serial", "file:3.log"],

@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 from client import LOST, Client, Request, create, get, listing, put, sync, watch_subtree
-from machine import PATIENCE_SECONDS, Image, Machine, boot, require
+from machine import LARGE_MIB, PATIENCE_SECONDS, SMALL_MIB, Image, Machine, boot, require
 
 LIMIT = 128 << 20
 GROUP = "/sys/fs/cgroup/server"
@@ -104,12 +104,12 @@ async def uploads(_machine: Machine, _owner: Client) -> str:
     return "200 uploads of 1 MB"
 
 
-async def too_many_uploads(_machine: Machine, _owner: Client) -> str:
+async def too_many_uploads(fitting: int, _machine: Machine, _owner: Client) -> str:
     """Even the smallest buffers of so many sockets exceed the limit, so the server may close some."""
     upload = put("/value", bytes(200_000))
     async with crowd(1500) as clients:
         answered = sum(await asyncio.gather(*(is_answered(client, upload) for client in clients)))
-    require(answered >= 400, f"only {answered} uploads are answered, although 400 sockets fit")
+    require(answered >= fitting, f"only {answered} uploads are answered, although {fitting} sockets fit")
     return f"{answered} of 1500 uploads are answered"
 
 
@@ -130,13 +130,17 @@ async def mass_expiry(_machine: Machine, owner: Client) -> str:
     return "10 watchers have seen 30000 znodes expire"
 
 
+# A small machine rations TCP's memory before the control group is full, which would hide a breach of the limit. So only this
+# case has one. Beyond 280 full sockets it drops packets, and whether their senders recover in time is a matter of chance.
+RATIONED = "rationed-uploads"
 CASES: dict[str, Case] = {
     "lone-uploader": lone_uploader,
     "herd-of-lists": partial(herd, listing("/providers")),
     "herd-of-values": partial(herd, get("/value")),
     "many-short-replies": many_short_replies,
     "uploads": uploads,
-    "too-many-uploads": too_many_uploads,
+    "too-many-uploads": partial(too_many_uploads, 400),
+    RATIONED: partial(too_many_uploads, 280),
     "mass-expiry": mass_expiry,
 }
 
@@ -152,8 +156,8 @@ async def highest_use(machine: Machine, work: "asyncio.Future[str]") -> tuple[in
     return highest
 
 
-async def run(image: Image, case: Case) -> str:
-    async with boot(image) as machine:
+async def run(image: Image, name: str) -> str:
+    async with boot(image, SMALL_MIB if name == RATIONED else LARGE_MIB) as machine:
         await machine.run(f"mkdir {GROUP}; echo +memory >{GROUP}/../cgroup.subtree_control; echo {LIMIT} >{GROUP}/memory.max")
         await machine.serve(1, before=f"echo $$ >{GROUP}/cgroup.procs")
         owner = await Client.open()
@@ -161,7 +165,7 @@ async def run(image: Image, case: Case) -> str:
         await owner.must(create("/value"), create("/providers"), *providers)
         await owner.must(*(create(f"/other-{number}", bytes(100_000)) for number in range(200)))
         await shape_link(machine, 1000)
-        work = asyncio.ensure_future(case(machine, owner))
+        work = asyncio.ensure_future(CASES[name](machine, owner))
         anon, sock = await highest_use(machine, work)
         use = f"at most {anon >> 20} MiB in the process and {sock >> 20} MiB in sockets, of {LIMIT >> 20} MiB"
         require("oom_kill 0" in await machine.run(f"cat {GROUP}/memory.events"), f"the server was killed, with {use}")

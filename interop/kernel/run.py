@@ -38,7 +38,7 @@ def main() -> int:
     parser.add_argument("--only", default="")
     options = parser.parse_args()
     checks: list[tuple[str, str, list[list[str]], Check]] = [
-        (f"memory/{name}", "ext4", [memory.CONFIGURATION], partial(memory.run, case=case)) for name, case in memory.CASES.items()
+        (f"memory/{name}", "ext4", [memory.CONFIGURATION], partial(memory.run, name=name)) for name in memory.CASES
     ]
     checks.append(("power/control", "ext4", power.configurations(1, ["forceSync=no"]), partial(control, seed=options.seed)))
     for number, (system, servers) in enumerate(SITES):

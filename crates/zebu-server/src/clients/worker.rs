@@ -81,6 +81,7 @@ pub(crate) fn start(
             }
         }
     }
+    threads.push(sweeper::unread::start(shared)?);
     let mut acceptors = Some(acceptors);
     for (number, receiver) in receivers.into_iter().enumerate() {
         let acceptors = acceptors.take();
@@ -93,7 +94,6 @@ pub(crate) fn start(
                 tokio::spawn(logins::follow_file(of_thread.clone()));
                 tokio::spawn(sweeper::run(of_thread.clone(), console));
                 tokio::spawn(sweeper::referee::run(of_thread.clone()));
-                tokio::spawn(sweeper::unread::run(of_thread.clone()));
             }
             tokio::spawn(carry(of_thread.clone(), number));
             tokio::spawn(return_memory(of_thread.clone()));

@@ -1,9 +1,9 @@
-//! Asks the kernel what a socket holds. Only Linux charges sockets to a memory limit, so other systems are not asked.
+//! Asks the kernel what a socket holds, and frees it. Only Linux charges sockets to a memory limit, so other systems are not asked.
 
 #[cfg(target_os = "linux")]
-pub(crate) use linux::{reach, received_memory, unacknowledged};
+pub(crate) use linux::{reach, received_memory, reset, unacknowledged};
 #[cfg(not(target_os = "linux"))]
-pub(crate) use other::{reach, received_memory, unacknowledged};
+pub(crate) use other::{reach, received_memory, reset, unacknowledged};
 
 #[cfg(target_os = "linux")]
 #[allow(unsafe_code, reason = "neither rustix nor socket2 wraps these requests")]
@@ -41,6 +41,12 @@ mod linux {
         info[PACKETS].saturating_add(info[CHARGED_AHEAD]).try_into().ok()
     }
 
+    /// Resets the connection and frees its buffers, while the descriptor stays valid: see `AF_UNSPEC` in connect(2). If a
+    /// sandbox refuses that, closing the descriptor frees them later.
+    pub(crate) fn reset(socket: &Socket) {
+        let _ = rustix::net::connect_unspec(socket);
+    }
+
     /// Returns an option of the socket, and how many of its bytes the kernel has written. The rest are zero.
     ///
     /// # Safety
@@ -68,6 +74,8 @@ mod other {
     pub(crate) const fn reach(_: &Socket) -> Option<usize> {
         None
     }
+
+    pub(crate) const fn reset(_: &Socket) {}
 
     pub(crate) const fn received_memory(_: &Socket) -> Option<u64> {
         None

@@ -6,6 +6,7 @@
 use std::cmp::Reverse;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use zebu_node::{Close, MemoryShares};
@@ -15,7 +16,7 @@ use crate::connection::conn::Conn;
 use crate::connection::kernel;
 use crate::connection::record::Direction;
 use crate::state::shared::Shared;
-use crate::state::thread::PanicGuard;
+use crate::state::thread::guarded;
 
 const LOG_TARGET: &str = "zebu_server::sweeper";
 
@@ -28,12 +29,24 @@ const INTERVAL_IN_A_CROWD: Duration = Duration::from_millis(25);
 /// container cannot read that setting.
 static UNRATIONED_BYTES: LazyLock<u64> = LazyLock::new(|| procfs::machine_bytes().map_or(u64::MAX, |bytes| bytes / 20));
 
+/// Starts the checks. They have their own thread, because a task would wait for its turn behind the whole crowd.
+///
+/// # Errors
+/// If the thread cannot be started.
+pub(crate) fn start(shared: &Arc<Shared>) -> std::io::Result<JoinHandle<()>> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
+    let work = run(shared.clone());
+    guarded(shared, "zebu-sockets", move || runtime.block_on(work))
+}
+
 /// Follows the send queues, and closes connections whenever their unread bytes do not fit.
-pub(crate) async fn run(shared: Arc<Shared>) {
-    let _guard = PanicGuard::new(&shared);
-    let mut interval = INTERVAL;
+async fn run(shared: Arc<Shared>) {
+    let (mut interval, mut end) = (INTERVAL, shared.end());
     loop {
-        tokio::time::sleep(interval).await;
+        tokio::select! {
+            () = tokio::time::sleep(interval) => {}
+            _ = end.wait_for(Option::is_some) => return,
+        }
         let memory = shared.memory.shares.get();
         let is_crowd = memory.is_limited() && [settle(&shared), check(&shared, memory)].contains(&true);
         interval = if is_crowd { INTERVAL_IN_A_CROWD } else { INTERVAL };
@@ -70,8 +83,10 @@ fn check(shared: &Shared, memory: MemoryShares) -> bool {
         // Once the kernel drops packets, the buffers stop filling, and their senders stand still for ever longer times. The
         // content then no longer shows what the clients need, so all buffers count as full.
         let is_rationed = held.iter().sum::<u64>() > *UNRATIONED_BYTES;
-        for ((bytes, _), held) in waiting.iter_mut().zip(held) {
-            *bytes = if is_rationed { held.max(*bytes) } else { held };
+        for ((bytes, conn), held) in waiting.iter_mut().zip(held) {
+            // The rest of a large request may arrive before the next check.
+            let announced = (conn.missing.load(Ordering::Relaxed) as u64).min(*bytes);
+            *bytes = held.max(if is_rationed { *bytes } else { announced });
         }
     }
     if may_exceed(&waiting) {
@@ -79,6 +94,8 @@ fn check(shared: &Shared, memory: MemoryShares) -> bool {
             memory.unread_bytes(shared.memory.measure().unwrap_or(0) + shared.clients.limits.sent.drawn() as u64);
         for conn in first_to_close(waiting, room, |conn| merit(conn)) {
             conn.close(Close::Now);
+            // The socket would go on filling until its task has a turn.
+            conn.outbox.with_socket(kernel::reset);
             tracing::warn!(target: LOG_TARGET, peer = %conn.peer, "connection closed: the requests that wait in sockets do not fit into the memory; let fewer clients send much at the same time, or raise the memory limit");
         }
     }
