@@ -192,13 +192,15 @@ pub fn srvr(text: &str) -> Result<Served, Refusal> {
     let value = |key| field(text, key);
     let read = || {
         let (product, version) = product(value("Zookeeper version")?);
+        // Java counts a request after passing it on, so a quick reply makes the count negative for a moment.
+        let outstanding: i64 = value("Outstanding")?.parse().ok()?;
         Some(Served {
             product,
             version,
             mode: Mode::by_name(value("Mode")?)?,
             zxid: Zxid(u64::from_str_radix(value("Zxid")?.strip_prefix("0x")?, 16).ok()?),
             connections: value("Connections")?.parse().ok()?,
-            outstanding: value("Outstanding")?.parse().ok()?,
+            outstanding: outstanding.try_into().unwrap_or(0),
             nodes: value("Node count").and_then(|count| count.parse().ok()),
             conditions: conditions(text),
         })
@@ -386,6 +388,12 @@ mod tests {
             srvr(&SRVR.replace("3.9.5-94a3cf6", "3.8.0--1")).unwrap().version,
             "Java 3.8.0"
         );
+    }
+
+    #[test]
+    fn negative_count_of_outstanding_requests_means_none() {
+        let served = srvr(&SRVR.replace("Outstanding: 2", "Outstanding: -1")).unwrap();
+        assert_eq!((served.mode, served.outstanding), (Mode::Leader, 0));
     }
 
     #[test]
