@@ -107,12 +107,19 @@ impl Ensemble {
     ///
     /// # Errors
     /// Returns the first invariant violation.
-    pub fn serving(seed: u64, plan: Plan) -> Result<Self, Violation> {
+    pub fn idle(seed: u64, plan: Plan) -> Result<Self, Violation> {
         let mut ensemble = Self::new(seed, plan);
-        for index in 0..ensemble.world.servers.len() {
-            ensemble.start(index)?;
-        }
+        (0..ensemble.world.servers.len()).try_for_each(|index| ensemble.start(index))?;
         ensemble.world.run_until(RECOVERY_MS_MAX, World::all_serve)?;
+        Ok(ensemble)
+    }
+
+    /// Like [`Self::idle`], and opens a session on each member.
+    ///
+    /// # Errors
+    /// Returns the first invariant violation.
+    pub fn serving(seed: u64, plan: Plan) -> Result<Self, Violation> {
+        let mut ensemble = Self::idle(seed, plan)?;
         for index in ensemble.members() {
             ensemble.client_at(index);
         }

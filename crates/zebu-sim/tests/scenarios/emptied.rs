@@ -134,8 +134,7 @@ fn a_survivor_fills_an_emptied_voter_once_the_loss_of_the_third_is_accepted() {
 #[test]
 fn an_emptied_voter_elects_no_voter_that_has_stopped_before_the_first_write() {
     let scenario = |seed: u64, plan: Plan| {
-        let mut ensemble = Ensemble::new(seed, plan);
-        (0..3).try_for_each(|index| ensemble.start(index))?;
+        let mut ensemble = Ensemble::idle(seed, plan)?;
         let holder = ensemble.leader()?;
         let (emptied, lagging) = ((holder + 1) % 3, (holder + 2) % 3);
         ensemble.run_for(1000)?;

@@ -175,10 +175,7 @@ fn a_learner_recovers_when_its_log_lacks_the_truncation_target() {
 fn a_java_server_never_keeps_transactions_that_only_it_logged() {
     for has_snapshot in [false, true] {
         let scenario = |seed: u64, plan: Plan| {
-            let mut ensemble = Ensemble::new(seed, plan);
-            for index in 0..3 {
-                ensemble.start(index)?;
-            }
+            let mut ensemble = Ensemble::idle(seed, plan)?;
             let mut old = ensemble.leader()?;
             ensemble.run_for(1000)?;
             if has_snapshot {
@@ -222,10 +219,7 @@ fn a_java_server_never_keeps_transactions_that_only_it_logged() {
 fn a_java_server_that_completes_a_quorum_never_keeps_transactions_that_only_it_logged() {
     for servers in [3, 5] {
         let scenario = |seed: u64, plan: Plan| {
-            let mut ensemble = Ensemble::new(seed, plan);
-            for index in 0..servers {
-                ensemble.start(index)?;
-            }
+            let mut ensemble = Ensemble::idle(seed, plan)?;
             let old = ensemble.leader()?;
             write(&mut ensemble, old, 3)?;
             ensemble.run_for(1000)?;
@@ -507,8 +501,7 @@ fn a_first_write_that_was_given_up_does_not_return_with_a_snapshot() {
             has_local_sessions: true,
             ..plan(3)
         };
-        let mut ensemble = Ensemble::new(seed, plan);
-        (0..3).try_for_each(|index| ensemble.start(index))?;
+        let mut ensemble = Ensemble::idle(seed, plan)?;
         let old = ensemble.leader()?;
         ensemble.run_for(1000)?;
         let others = [1, 2].map(|step| (old + step) % 3);
