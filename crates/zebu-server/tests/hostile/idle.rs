@@ -1,7 +1,8 @@
 //! Measures the memory used by idle sessions.
 
-use std::io;
 use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
 
 use libtest_mimic::Failed;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,8 +34,13 @@ pub(crate) fn run() -> Result<(), Failed> {
     let (_, no_rounds) = watch::channel(0);
     let attack = Attack::new(target.address(), no_rounds, count);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (_first, before) = LocalSet::new().block_on(&runtime, open(&attack, &target, WARM_UP));
-    let (_sessions, after) = LocalSet::new().block_on(&runtime, open(&attack, &target, count));
+    let resident = || target.memory().resident_kib << 10;
+    let _first = LocalSet::new().block_on(&runtime, open(&attack, WARM_UP));
+    let before = resident();
+    let _sessions = LocalSet::new().block_on(&runtime, open(&attack, count));
+    // Every 10 s, the scrub of the files takes up to 2 MB for about 3 s. The lowest reading is one without it.
+    let seconds = (0..7).inspect(|_| thread::sleep(Duration::from_secs(1)));
+    let after = seconds.map(|_| resident()).min().expect("a reading");
     let bytes = after.saturating_sub(before) / count as u64;
     eprintln!("    {bytes} bytes for each of {count} idle sessions");
     if bytes > SESSION_BYTES_MAX {
@@ -59,8 +65,8 @@ async fn work(attack: &Attack) -> io::Result<TcpStream> {
     Ok(stream)
 }
 
-/// Opens sessions, and returns them along with the server's memory usage afterwards.
-async fn open(attack: &Attack, target: &Target, count: usize) -> (Vec<TcpStream>, u64) {
+/// Opens sessions, and lets each work.
+async fn open(attack: &Attack, count: usize) -> Vec<TcpStream> {
     let turns = Arc::new(Semaphore::new(AT_ONCE));
     let tasks: Vec<_> = (0..count)
         .map(|_| {
@@ -76,5 +82,5 @@ async fn open(attack: &Attack, target: &Target, count: usize) -> (Vec<TcpStream>
         let session = task.await.expect("a client panicked");
         sessions.push(session.expect("a session"));
     }
-    (sessions, target.memory().resident_kib << 10)
+    sessions
 }
