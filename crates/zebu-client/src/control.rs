@@ -120,7 +120,8 @@ pub struct State {
     /// The list of servers, if the caller may see it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub members: Option<String>,
-    /// The ids in that list, which every caller may see.
+    /// The ids in that list, which every caller may see. The first release leaves them out of its answer to a drain.
+    #[serde(default)]
     pub member_ids: Vec<i64>,
     /// What the server's tree holds.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -470,8 +471,8 @@ mod tests {
     }
 
     #[test]
-    fn state_with_a_field_of_a_later_release_is_read() {
-        let text = r#"{"id":1,"mode":"leader","leader":1,"peers":[2,1],"voters":[1,2],"member_ids":[1,2],"draining":false,
+    fn state_is_read_during_a_rolling_upgrade() {
+        let text = r#"{"id":1,"mode":"leader","leader":1,"peers":[2,1],"voters":[1,2],"draining":false,
             "clients":4,"clients_staying":0,"clients_may_return":false,"clients_lost":0,"new":0}"#;
         let state: State = serde_json::from_str(text).unwrap();
         assert_eq!((state.clients, state.checked), (4, None));
